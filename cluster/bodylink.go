@@ -10,7 +10,6 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -142,11 +141,11 @@ func (n *Node) watchBodies() {
 	})
 }
 
-// sendsBodies reports whether all members support bodies and appear to have disk space for them.
+// sendsBodies reports whether bodies are enabled and all members appear to have disk space for them.
 func (n *Node) sendsBodies() bool {
 	const margin = 4 * bodyFileBytes
 	disk := n.replicated.admission.fullest.Load()
-	return n.o.Bodies && n.replicated.LowestRevision() >= revision.Bodies &&
+	return n.o.Bodies &&
 		(disk == nil || disk.Free > disk.Min+margin) && n.bodyBytes() < n.o.StreamBytes-n.o.StreamBytes/8
 }
 

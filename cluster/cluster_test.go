@@ -197,7 +197,7 @@ func TestThreeNodesAreOne(t *testing.T) {
 		if v, _ := m.n.store.Get("counter"); string(v) != "90" {
 			t.Errorf("%s: counter is %s", m.name, v)
 		}
-		if st := m.n.Status(ctx); !st.SharesBatches || st.Members[0].LogFormat != 5 || len(st.Members[0].Serves) > 0 {
+		if st := m.n.Status(ctx); st.Members[0].LogFormat != 5 || len(st.Members[0].Serves) > 0 {
 			t.Errorf("%s: status is %+v", m.name, st)
 		}
 	}

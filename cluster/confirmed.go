@@ -12,7 +12,6 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
-	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
@@ -106,9 +105,7 @@ func (p memberPosition) isFrom(w roster.Writer) bool {
 	return w.Live && p.Epoch == w.Epoch && p.Incarnation == w.Incarnation
 }
 
-var _ logstore.ReadingSequencer = (*replicatedLog)(nil)
-
-// AwaitConfirmed implements logstore.ReadingSequencer.
+// AwaitConfirmed implements logstore.Sequencer.
 func (r *replicatedLog) AwaitConfirmed(ctx context.Context) bool {
 	return r.awaitConfirmed != nil && r.awaitConfirmed(ctx)
 }

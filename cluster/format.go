@@ -1,11 +1,16 @@
 package cluster
 
 import (
+	"cmp"
+	"context"
+	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // formatEntry is the entry of Member.Serves in which a node announces the highest log format that
@@ -16,16 +21,11 @@ const formatEntry = "log-format"
 // revisionEntry is the entry of Member.Serves in which a node announces its revision.
 const revisionEntry = "revision"
 
-const (
-	sharingFormat = 2 // the log format that adds shared batches
-	dealingFormat = 4 // the log format that adds dispatch by the log
-)
-
 // withFormat returns m with this release's log format and revision added to Serves.
 func (m Member) withFormat() Member {
 	serves := map[string]string{
 		formatEntry:   strconv.Itoa(logstore.ProposalVersion),
-		revisionEntry: strconv.Itoa(logstore.LatestRevision),
+		revisionEntry: strconv.Itoa(revision.Latest),
 	}
 	maps.Copy(serves, m.Serves)
 	m.Serves = serves
@@ -50,8 +50,6 @@ func (m Member) format() int {
 	return v
 }
 
-func (m Member) readsShared() bool { return m.format() >= sharingFormat }
-
 // revision returns the revision that the member had when it last joined; 0 if it announced none.
 func (m Member) revision() int {
 	v, err := strconv.Atoi(m.Serves[revisionEntry])
@@ -61,14 +59,7 @@ func (m Member) revision() int {
 	return v
 }
 
-var _ logstore.SharingSequencer = (*replicatedLog)(nil)
-
-// CanShare implements logstore.SharingSequencer.
-func (r *replicatedLog) CanShare() bool { return r.canShare.Load() }
-
-var _ logstore.RevisionSequencer = (*replicatedLog)(nil)
-
-// LowestRevision implements logstore.RevisionSequencer.
+// LowestRevision implements logstore.Sequencer.
 func (r *replicatedLog) LowestRevision() int { return int(r.lowestRevision.Load()) }
 
 // founders returns how many nodes must have joined before their revisions can enable features. Only
@@ -81,12 +72,36 @@ func (r *replicatedLog) founders() int {
 	return min(len(r.o.Seeds), r.s.replicas)
 }
 
-// noteFormats updates CanShare and LowestRevision after the members have changed.
-func (r *replicatedLog) noteFormats() {
-	r.canShare.Store(r.roster.AllAre(func(m roster.Member) bool { return Member(m).readsShared() }, r.founders()))
-	lowest := logstore.LatestRevision
+// noteRevisions updates LowestRevision after the members have changed.
+func (r *replicatedLog) noteRevisions() {
+	lowest := revision.Latest
 	for lowest > 0 && !r.roster.AllAre(func(m roster.Member) bool { return Member(m).revision() >= lowest }, r.founders()) {
 		lowest--
 	}
 	r.lowestRevision.Store(int32(lowest))
+}
+
+// checkReleases refuses to join while a running member has a revision below revision.Oldest. The
+// roster alone cannot tell: after a full stop it still lists the revisions of the old release. An
+// old node that starts later stops by itself, at the first chunk that it cannot read.
+func (n *Node) checkReleases(ctx context.Context) error {
+	members, err := readMembers(n.store)
+	members = slices.DeleteFunc(members, func(m Member) bool { return !m.Live || m.revision() >= revision.Oldest })
+	if err != nil || len(members) == 0 {
+		return err
+	}
+	greetings, err := sayHello(ctx, n.p.b.nc, n.o, helloWait)
+	return cmp.Or(err, refuseOld(members, greetings))
+}
+
+// refuseOld returns an error if one of the members still runs, and not this release or a later one.
+func refuseOld(members []Member, greetings []greeting) error {
+	for _, m := range members {
+		if slices.ContainsFunc(greetings, func(g greeting) bool { return g.Node == m.Name && g.Revision == 0 }) {
+			return fmt.Errorf("node '%s' runs a release before 0.10.0, or pins a revision below %d: upgrade all "+
+				"nodes to 0.10.0 and remove storage.pinned_revision first, or stop all nodes and then "+
+				"start them with this release", m.Name, revision.Oldest)
+		}
+	}
+	return nil
 }

@@ -53,9 +53,7 @@ type admission struct {
 	allowance atomic.Int64
 }
 
-var _ logstore.RoomSequencer = (*replicatedLog)(nil)
-
-// Admit implements logstore.RoomSequencer.
+// Admit implements logstore.Sequencer.
 func (r *replicatedLog) Admit(ctx context.Context, bytes int, moves bool) error {
 	for size := int64(bytes); ; {
 		disk := r.admission.fullest.Load()
@@ -93,7 +91,7 @@ func (r *memberFreeSpace) refusal(size int64, moves bool) error {
 		vfs.ErrNoSpace, r.Free>>20, size>>20, timesStored)}
 }
 
-// DiskAlarm implements logstore.RoomSequencer.
+// DiskAlarm implements logstore.Sequencer.
 func (r *replicatedLog) DiskAlarm() bool {
 	disk := r.admission.fullest.Load()
 	return disk != nil && disk.Alarm

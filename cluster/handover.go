@@ -31,49 +31,12 @@ func (n *Node) isStopping(m Member) bool {
 	return ok && string(mark) == n.s.stoppingMark(m.Epoch)
 }
 
-// stopping is the key and value that a member writes when it begins a clean shutdown.
-type stopping struct{ key, mark string }
-
-var _ logstore.AttendedSequencer = (*replicatedLog)(nil)
-
-// AllAttend implements logstore.AttendedSequencer.
-func (r *replicatedLog) AllAttend(s *logstore.Store) bool {
-	members := r.attending.Load()
-	return members != nil && !slices.ContainsFunc(*members, func(m stopping) bool {
-		mark, _ := s.Get(m.key)
-		return string(mark) == m.mark
-	})
-}
-
-// noteAttendance updates AllAttend after the members have changed.
-func (r *replicatedLog) noteAttendance() {
-	var members []stopping
-	for name, m := range r.roster.Members {
-		if !m.Live || Member(m).format() < dealingFormat {
-			r.attending.Store(nil)
-			return
-		}
-		members = append(members, stopping{stoppingPrefix + name, r.s.stoppingMark(m.Epoch)})
-	}
-	r.attending.Store(&members)
-}
-
-// allSupportHandover reports whether all members support stoppingPrefix and Generation, which came
-// with the first revision.
-func allSupportHandover(members []Member) bool {
-	return !slices.ContainsFunc(members, func(m Member) bool { return m.Serves[revisionEntry] == "" })
-}
-
 // Withdraw takes this node out of Serving on all nodes. The node stays a member, and can write
-// until Leave. Withdraw reports false if a member runs a release that would keep directing clients
-// to this node.
-func (n *Node) Withdraw(ctx context.Context) (bool, error) {
-	if !allSupportHandover(n.Members()) {
-		return false, nil
-	}
+// until Leave.
+func (n *Node) Withdraw(ctx context.Context) error {
 	mark := logstore.Put(stoppingPrefix+n.o.Node, []byte(n.s.stoppingMark(n.Epoch())))
 	_, err := n.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{mark}})
-	return err == nil, err
+	return err
 }
 
 // Serving returns the live members that are not shutting down, sorted by ID.
@@ -143,14 +106,11 @@ func (s situation) successors(isStopping func(Member) bool) (silent []Member) {
 }
 
 // Generation returns a number that grows whenever Serving changes. It is equal on nodes that have
-// applied the same entries, and 0 while a member runs a release without this feature.
+// applied the same entries.
 //
 // Each epoch of each node counts once when it begins, and once more when the node stops serving.
 func (n *Node) Generation() (generation uint64) {
 	members := n.Members()
-	if !allSupportHandover(members) {
-		return 0
-	}
 	for _, m := range members {
 		generation += 2 * m.Epoch
 		if m.Live && !n.isStopping(m) {

@@ -55,9 +55,7 @@ func (n *Node) serveBatch(m *nats.Msg) {
 	reply(m, batchPiece{Seq: seq, Size: len(batch), Data: rest[:min(len(rest), copyPiece)]})
 }
 
-var _ logstore.HealingSequencer = (*replicatedLog)(nil)
-
-// FetchBatch implements logstore.HealingSequencer. The log verifies the batch.
+// FetchBatch implements logstore.Sequencer. The log verifies the batch.
 func (r *replicatedLog) FetchBatch(ctx context.Context, sh logstore.Shard, base int64, since uint64) ([]byte, uint64, error) {
 	request := batchRequest{Identity: r.s.identity, Shard: sh, Base: base, Since: since}
 	waits := map[string]time.Duration{} // per-node timeouts, which grow after each expiry

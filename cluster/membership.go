@@ -91,7 +91,6 @@ func (n *Node) startMembership(epoch uint64) error {
 		return err
 	}
 	n.view.begin(epoch)
-	n.answerFlushes()
 	n.tasks.Go(n.follow)
 	n.tasks.Go(n.resendAfterElections)
 	n.tasks.Go(n.tryWritingWhileCut)

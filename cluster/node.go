@@ -150,7 +150,7 @@ func (p *Peer) open(ctx context.Context, so logstore.Options) (_ *Node, err erro
 		n.tasks.Go(func() { n.bodies.sendAll(n.ctx) })
 	}
 	if err = n.catchUp(ctx); err == nil {
-		err = n.checkDismissal(ctx)
+		err = cmp.Or(n.checkDismissal(ctx), n.checkReleases(ctx))
 	}
 	if err != nil {
 		return nil, errors.Join(err, n.Close())

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -55,6 +56,7 @@ type greeting struct {
 	Ready    bool      `json:"ready"`               // Last and Identity have been read from the log
 	Replaces string    `json:"replaces,omitempty"`  // see home
 	HeldBack bool      `json:"held_back,omitempty"` // see holdBackIfBlank
+	Revision int       `json:"revision,omitempty"`  // the program's; omitted before revision 12
 	JoinInfo *joinInfo `json:"roll,omitempty"`
 
 	Replica *replicaState `json:"replica,omitempty"` // omitted by older releases
@@ -69,7 +71,7 @@ func Start(o Options) (*Peer, error) {
 		return nil, err
 	}
 	p := &Peer{o: o, id: randomText(10), copies: copies{open: map[string]*servedCopy{}}}
-	p.self = greeting{Node: o.Node, Process: p.id}
+	p.self = greeting{Node: o.Node, Process: p.id, Revision: revision.Latest}
 	if p.lock, err = lockDirectory(o.Dir); err != nil {
 		return nil, err
 	}

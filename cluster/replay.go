@@ -12,6 +12,7 @@ import (
 // replay is the logstore.Sequencer that feeds a log from a stopped server's copy of the replicated
 // log. It validates chunks with the same code as a running node, and rejects new proposals.
 type replay struct {
+	logstore.WithoutPeers
 	replicated *replicatedLog
 	from       *Survivor
 	done       chan error // gets one value when everything is delivered

@@ -28,16 +28,9 @@ type replicatedLog struct {
 
 	// unavailable is the reason why proposals are currently rejected, or nil. Node.tick updates it.
 	unavailable atomic.Pointer[logstore.UnavailableError]
-	// canShare is set if all nodes support shared batches (format.go).
-	canShare atomic.Bool
 	// lowestRevision is the lowest revision among the nodes (format.go).
 	lowestRevision atomic.Int32
-	// attending holds the members' shutdown markers. It is nil if any member is offline or does not
-	// support dispatch by the log (handover.go).
-	attending atomic.Pointer[[]stopping]
-	// hasDealt is set once this process has read a chunk that uses dispatch by the log (flush.go).
-	hasDealt atomic.Bool
-	bypass   bypass
+	bypass         bypass
 
 	// The goroutine that runs Follow owns these fields.
 	roster *roster.Roster // state after sequence next-1
@@ -128,9 +121,7 @@ func (r *replicatedLog) Attach(s *logstore.Store) (err error) {
 	return err
 }
 
-var _ logstore.StagingSequencer = (*replicatedLog)(nil)
-
-// Staged implements logstore.StagingSequencer.
+// Staged implements logstore.Sequencer.
 func (r *replicatedLog) Staged() logstore.Place { return r.staged }
 
 // Follow implements logstore.Sequencer.
@@ -195,9 +186,6 @@ func (r *replicatedLog) message(ctx context.Context, sequence uint64, data []byt
 			return fmt.Errorf("entry %d of the replicated log: %w", sequence, errors.Join(err, &BehindError{Need: sequence, First: sequence, Damaged: true}))
 		}
 		return fmt.Errorf("entry %d of the replicated log: %w", sequence, err)
-	}
-	if data[0] >= dealingFormat {
-		r.hasDealt.Store(true)
 	}
 	if sequence < r.next {
 		return r.recollect(ctx, sequence, &c)
@@ -314,8 +302,7 @@ func (r *replicatedLog) chunk(ctx context.Context, sequence uint64, c *roster.Ch
 
 // changed handles a membership change, including this node's own join or expiry.
 func (r *replicatedLog) changed(c *roster.Chunk, mine bool) {
-	r.noteFormats()
-	r.noteAttendance()
+	r.noteRevisions()
 	r.mu.Lock()
 	if c.Kind == roster.KindJoin && mine && !r.isJoined {
 		r.isJoined = true

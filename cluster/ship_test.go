@@ -10,7 +10,6 @@ import (
 
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // withShipping runs a test on a sender whose replicated log has the copies a, b and c. launched
@@ -98,19 +97,16 @@ func TestWhenANodeSendsBodies(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		off        bool
-		revision   int32
 		free, kept int64
 		want       bool
 	}{
-		{name: "all is well", revision: revision.Bodies, free: 1 << 30, want: true},
-		{name: "the setting is off", off: true, revision: revision.Bodies, free: 1 << 30},
-		{name: "a member is older", revision: revision.Bodies - 1, free: 1 << 30},
-		{name: "a disk is near its alarm", revision: revision.Bodies, free: 101 << 20},
-		{name: "the store is nearly full", revision: revision.Bodies, free: 1 << 30, kept: 999},
+		{name: "all is well", free: 1 << 30, want: true},
+		{name: "the setting is off", off: true, free: 1 << 30},
+		{name: "a disk is near its alarm", free: 101 << 20},
+		{name: "the store is nearly full", free: 1 << 30, kept: 999},
 	} {
 		n := &Node{o: &Options{Bodies: !c.off, StreamBytes: 1000}, replicated: &replicatedLog{}}
 		n.bodies = &bodyLink{bodies: &bodies{store: &bodyStore{bytes: c.kept}}}
-		n.replicated.lowestRevision.Store(c.revision)
 		n.replicated.admission.fullest.Store(&memberFreeSpace{Room: logstore.Room{Free: c.free, Min: 100 << 20}})
 		if n.sendsBodies() != c.want {
 			t.Errorf("%s: want %v", c.name, c.want)

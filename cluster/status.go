@@ -24,8 +24,6 @@ type Status struct {
 	Warnings    []string       `json:"warnings,omitempty"`
 	// Mismatch is that of the Warnings which names a node with another TLS setting or secret.
 	Mismatch string `json:"mismatch,omitempty"`
-	// SharesBatches is false while a node may be too old to read shared batches.
-	SharesBatches bool `json:"shares_batches"`
 	// Revision is the cluster's revision: the lowest that any member supports or is pinned to.
 	Revision int `json:"revision"`
 }
@@ -81,8 +79,7 @@ func (n *Node) Status(ctx context.Context) Status {
 // health returns the membership, replication and fault tolerance parts of the status, and the
 // stream's info, which is nil if the query failed. It also updates Replication's result.
 func (n *Node) health(ctx context.Context) (Status, *jetstream.StreamInfo) {
-	st := Status{Cluster: n.o.Name, Node: n.o.Node, Epoch: n.Epoch(), Leader: n.Leader(), SharesBatches: n.replicated.CanShare()}
-	st.Revision = n.replicated.LowestRevision()
+	st := Status{Cluster: n.o.Name, Node: n.o.Node, Epoch: n.Epoch(), Leader: n.Leader(), Revision: n.replicated.LowestRevision()}
 	wait := statusWait
 	if err := n.store.Available(); err != nil {
 		st.Unavailable, wait = err.Error(), apiRetryInterval

@@ -68,8 +68,7 @@ func TestANodeThatShutsDownOrStartsDoesNotCount(t *testing.T) {
 	c.start()
 	first, last := c.nodes[0].n, c.nodes[2].n
 	seed.Await(t, "a tolerated failure", func() bool { return first.Figures().Tolerates == 1 })
-	_, err := last.Withdraw(t.Context())
-	must(t, err)
+	must(t, last.Withdraw(t.Context()))
 	seed.Await(t, "the end of the tolerance", func() bool {
 		return first.Figures().Tolerates == 0 && first.memberStatuses()[2].Phase == "stopping"
 	})

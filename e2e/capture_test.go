@@ -374,17 +374,6 @@ func TestCaptureSurvivesRerouting(t *testing.T) {
 	}
 }
 
-func TestCaptureBelowItsRevisionIsAProblem(t *testing.T) {
-	t.Parallel()
-	sim.Test(t)
-	b := harness.Start(t, harness.Options{Alone: true, Env: []string{admin.SecretEnv}})
-	admin.CommandSays(t, b, "topic create all capture.exchanges=.*", 0)
-	b.Setenv("POLYLOG_STORAGE_PINNED_REVISION", "7")
-	must(t, b.Restart())
-	admin.AwaitMetric(t, `polylog_problems_by_kind{kind="capture-incomplete"}`, 1, b)
-	admin.CommandSays(t, b, "topic set all -reset capture.exchanges", 0)
-}
-
 // makeCaptured is a row of featureTable. No operation on the queue changes what was captured.
 func (m *meeting) makeCaptured() {
 	m.run("topic delete captured") // of the previous cell

@@ -81,7 +81,7 @@ func TestRollingUpgradeAndTheSwitchToTLSLoseNothing(t *testing.T) {
 	load.AwaitMore(t, 100)
 	first.Setenv("POLYLOG_CLUSTER_TLS", "false")
 	for _, b := range u.Nodes {
-		u.restart(b, 3, u.current)
+		u.restart(b, u.current)
 		load.AwaitMore(t, 100)
 		u.publish()
 	}

@@ -221,14 +221,6 @@ func TestEveryProtocolTellsAnOutageFromARefusal(t *testing.T) {
 	}
 }
 
-func TestExternalUsersWaitForTheNewFormat(t *testing.T) {
-	t.Parallel()
-	s := startAuthService(t)
-	b := harness.Start(t, harness.Options{STOMP: true, Env: append(s.env(authPaths...), "POLYLOG_STORAGE_PINNED_REVISION=8")})
-	_, err := client.ConnectSTOMP(b.STOMP, "login:ann", "passcode:sesame")
-	must(t, client.ExpectText(fmt.Sprint(err)+b.Log(), "Service unavailable", "external users can log in once storage.pinned_revision"))
-}
-
 func TestPermissionsOutlastAnOutageAndEndWhenWithdrawn(t *testing.T) {
 	t.Parallel()
 	s := startAuthService(t)

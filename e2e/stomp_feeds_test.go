@@ -196,18 +196,6 @@ func TestAFeedFromAClustersBackupServesASingleNode(t *testing.T) {
 	}
 }
 
-func TestSubscribersHaveAQueueEachUntilAllNodesKnowFeeds(t *testing.T) {
-	t.Parallel()
-	sim.Test(t)
-	b := harness.Start(t, harness.Options{STOMP: true, Alone: true, Args: []string{"--set", "storage.downgradable=true"}})
-	c := client.DialSTOMP(t, b.STOMP)
-	must(t, errors.Join(c.Subscribe("0", "/topic/a"), c.Send("/topic/a", "m")))
-	c.Expect(t, "m")
-	if feeds, own := countQueues(t, b); feeds != 0 || own != 1 {
-		t.Errorf("the subscriber has %d feeds and %d queues", feeds, own)
-	}
-}
-
 func TestASlowSubscriberHoldsUpNobodyAndIsToldOfItsGap(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)

@@ -176,32 +176,11 @@ func TestOnlyAProposalOfVersion4Deals(t *testing.T) {
 	}
 }
 
-type orderWithOlder struct{ *sharedOrder }
-
-func (orderWithOlder) LowestRevision() int { return 6 }
-
-type orderWithAbsentee struct{ *sharedOrder }
-
-func (orderWithAbsentee) AllAttend(*Store) bool { return false }
-
-func TestNothingIsDealtUnlessAllCan(t *testing.T) {
+func TestASingleNodeDoesNotDeal(t *testing.T) {
 	t.Parallel()
-	for name, change := range map[string]func(*Options){
-		"an older node":       func(o *Options) { o.Sequencer = orderWithOlder{o.Sequencer.(*sharedOrder)} },
-		"a stopped node":      func(o *Options) { o.Sequencer = orderWithAbsentee{o.Sequencer.(*sharedOrder)} },
-		"a downgradable node": func(o *Options) { o.Downgradable = true },
-		"a single node":       func(o *Options) { o.Sequencer = nil },
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			x := newTable(t, change)
-			x.ask("a", 5)
-			x.expect("", x.add(1))
-			if x.s.CanDeal() || slices.ContainsFunc(x.order.proposals, func(p []byte) bool { return VersionOf(p) > 3 }) {
-				t.Error("the store deals")
-			}
-		})
-	}
+	x := newTable(t, func(o *Options) { o.Sequencer = nil })
+	x.ask("a", 5)
+	x.expect("", x.add(1))
 }
 
 func TestDealingAddsLittleToAnEntry(t *testing.T) {

@@ -27,7 +27,6 @@ const (
 type follower struct {
 	s      *Store
 	seq    Sequencer
-	stager StagingSequencer // nil unless seq supports staging
 	writer uint64
 	cancel context.CancelFunc
 	ctx    context.Context
@@ -51,7 +50,6 @@ func newFollower(s *Store, seq Sequencer) *follower {
 		s: s, seq: seq, writer: binary.LittleEndian.Uint64(w[:]), done: make(chan struct{}),
 		waiting: map[uint64]*request{}, delivered: s.st.Seq, large: make(chan struct{}, 1),
 	}
-	f.stager, _ = seq.(StagingSequencer)
 	f.freeSpace.L = &f.mu
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	return f
@@ -165,7 +163,7 @@ func (f *follower) send(ctx context.Context, id ProposalID, r *request) error {
 			return ctx.Err()
 		}
 	}
-	r.txn.mayStage = f.stager != nil
+	r.txn.mayStage = true
 	buf := proposalBuffers.Get().(*[]byte)
 	*buf = encodeProposal((*buf)[:0], id, &r.txn)
 	err := f.seq.Propose(ctx, *buf)
@@ -209,11 +207,7 @@ func (f *follower) deliver(seq uint64, p []byte) error {
 	if seq <= f.delivered {
 		return fmt.Errorf("the replicated log delivered entry %d out of order, after entry %d", seq, f.delivered)
 	}
-	var at Place
-	if f.stager != nil {
-		at = f.stager.Staged()
-	}
-	id, t, err := decodeStaged(p, at)
+	id, t, err := decodeStaged(p, f.seq.Staged())
 	var limit *LimitError
 	var invalid *InvalidError
 	var size int

@@ -18,6 +18,7 @@ import (
 // sparseOrder is an order outside the store with numbers as those of a stream of messages with
 // several transactions in each: large, and with gaps. It forgets its beginning when told to.
 type sparseOrder struct {
+	WithoutPeers
 	mu        sync.Mutex
 	r         *rand.Rand
 	last      uint64
@@ -32,7 +33,6 @@ func newSparseOrder(r *rand.Rand) *sparseOrder {
 	return &sparseOrder{r: r, last: r.Uint64N(1 << 50), grown: make(chan struct{})}
 }
 
-func (o *sparseOrder) CanShare() bool   { return true }
 func (o *sparseOrder) Available() error { return nil }
 
 func (o *sparseOrder) Attach(s *Store) error { return o.stager.attach(s) }

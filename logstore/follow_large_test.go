@@ -13,7 +13,10 @@ import (
 )
 
 // busyOrder is a sequencer that lets every proposal wait.
-type busyOrder struct{ waiting atomic.Int64 }
+type busyOrder struct {
+	WithoutPeers
+	waiting atomic.Int64
+}
 
 func (*busyOrder) Attach(*Store) error { return nil }
 func (*busyOrder) Available() error    { return nil }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,11 +16,11 @@ import (
 // sharedOrder is an order outside the stores: a list that all of them follow. Its numbers have
 // gaps.
 type sharedOrder struct {
+	WithoutPeers
 	mu        sync.Mutex
 	proposals [][]byte
 	grown     chan struct{} // closed and replaced when the list grows
 	stall     error         // what Follow fails with now and then
-	hasOld    atomic.Bool   // a follower reads format version 1 only
 }
 
 func newSharedOrder() *sharedOrder { return &sharedOrder{grown: make(chan struct{})} }
@@ -37,7 +36,6 @@ func (o *sharedOrder) Propose(_ context.Context, p []byte) error {
 	return nil
 }
 
-func (o *sharedOrder) CanShare() bool      { return !o.hasOld.Load() }
 func (o *sharedOrder) Attach(*Store) error { return nil }
 func (o *sharedOrder) Available() error    { return nil }
 
@@ -168,7 +166,7 @@ func TestAProposalThatDoesNotComeBackHasAnUnknownOutcome(t *testing.T) {
 }
 
 // blackHole takes proposals and delivers nothing.
-type blackHole struct{}
+type blackHole struct{ WithoutPeers }
 
 func (*blackHole) Attach(*Store) error                   { return nil }
 func (*blackHole) Available() error                      { return nil }

@@ -39,17 +39,6 @@ func (r Room) Refusal(where string, moves bool) error {
 		vfs.ErrNoSpace, r.Free>>20, r.Min>>20)}
 }
 
-// RoomSequencer is a Sequencer that tracks the free disk space of all followers. Its decisions
-// replace the store's own disk alarm.
-type RoomSequencer interface {
-	Sequencer
-	// Admit returns nil when a proposal that adds records may be sent. It may wait. moves is as in
-	// Room.Refusal. The errors are those of Propose, and *DiskFullError.
-	Admit(ctx context.Context, bytes int, moves bool) error
-	// DiskAlarm reports whether a follower's disk blocks publishers.
-	DiskAlarm() bool
-}
-
 // freeSpaceWatch holds the latest free space measurement, and pending requests to reclaim space.
 type freeSpaceWatch struct {
 	last atomic.Pointer[Room] // nil without Options.FreeMin
@@ -78,7 +67,7 @@ func (s *Store) isLowOnSpace() bool { return s.alarmed() || s.diskFull.Load() }
 
 // refusesMessages reports whether low disk space on any node blocks new messages.
 func (s *Store) refusesMessages() bool {
-	if seq, is := s.opts.Sequencer.(RoomSequencer); is && seq.DiskAlarm() {
+	if s.follower != nil && s.follower.seq.DiskAlarm() {
 		return true
 	}
 	return s.isLowOnSpace() || s.stuck.Load() != nil
@@ -92,8 +81,8 @@ func (s *Store) admit(ctx context.Context, r *request) error {
 		return nil
 	}
 	moves := r.txn.Moves || r.txn.MakesRoom
-	if seq, is := s.opts.Sequencer.(RoomSequencer); is {
-		return seq.Admit(ctx, r.size, moves)
+	if s.follower != nil {
+		return s.follower.seq.Admit(ctx, r.size, moves)
 	}
 	return freeSpace.Refusal(s.dir, moves)
 }

@@ -25,13 +25,6 @@ const (
 	fetchLimit = 30 * time.Second
 )
 
-// HealingSequencer is a Sequencer that can fetch batches from other nodes.
-type HealingSequencer interface {
-	Sequencer
-	// FetchBatch returns the result of StoredBatch on another store.
-	FetchBatch(ctx context.Context, sh Shard, base int64, since uint64) (batch []byte, seq uint64, err error)
-}
-
 // errNotSealedYet means that healing waits for a segment to be sealed.
 var errNotSealedYet = errors.New("the segment is not sealed yet")
 
@@ -119,7 +112,7 @@ func (c *cleaner) heal(f *damagedFile) error {
 	case g == nil:
 		return nil
 	}
-	if _, fetches := s.opts.Sequencer.(HealingSequencer); !fetches && f.pause > 0 && f.live == g.live {
+	if s.follower == nil && f.pause > 0 && f.live == g.live {
 		return f.cause // only a deletion can change the outcome
 	}
 	f.live = g.live
@@ -210,15 +203,14 @@ func (s *Store) replaceCheckpoint(id checkpointID) error {
 func (k *rewriter) readOrFetchBatch(g *sealedSegment, uses []batchUse) (_ record.Batch, kept bool, err error) {
 	s := k.c.s
 	batch, damage := s.readBatch(cachedReader{s.files, g.name}, &uses[0].Loc, make([]byte, uses[0].Size))
-	seq, fetches := s.opts.Sequencer.(HealingSequencer)
-	if damage == nil || !fetches {
+	if damage == nil || s.follower == nil {
 		return batch, true, damage
 	}
 	ctx, cancel := context.WithTimeout(s.follower.ctx, fetchLimit)
 	defer cancel()
 	for i := range uses { // another store keeps a shared batch while any of its shards needs it
 		l := &uses[i].Loc
-		raw, at, err := seq.FetchBatch(ctx, Shard(l.Shard), l.Base, g.index.LastSeq)
+		raw, at, err := s.follower.seq.FetchBatch(ctx, Shard(l.Shard), l.Base, g.index.LastSeq)
 		if err == nil && raw != nil {
 			if batch, err = parseStored(raw, l); err == nil && uint32(batch.LastOffsetDelta())+1 != l.Span {
 				err = errors.New("the fetched batch covers different offsets")

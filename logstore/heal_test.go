@@ -18,6 +18,7 @@ import (
 
 // twin is a Sequencer that feeds two stores, and lets each fetch batches from the other.
 type twin struct {
+	WithoutPeers
 	*twinOrder
 	index int
 }
@@ -56,7 +57,6 @@ func (o twin) Follow(ctx context.Context, after uint64, deliver func(uint64, []b
 func (o twin) Attach(s *Store) error { o.stores[o.index].Store(s); return o.stagers[o.index].attach(s) }
 func (o twin) Staged() Place         { return o.stagers[o.index].current() }
 func (o twin) Available() error      { return nil }
-func (o twin) CanShare() bool        { return true }
 
 func (o twin) FetchBatch(_ context.Context, sh Shard, base int64, since uint64) ([]byte, uint64, error) {
 	return o.stores[1-o.index].Load().StoredBatch(sh, base, since)
@@ -79,7 +79,7 @@ func newStagingTwins(t *testing.T, stagers [2]*testStager, change ...func(*Optio
 	order.proposals = [2]chan []byte{make(chan []byte, 4096), make(chan []byte, 4096)}
 	for i := range w.stores {
 		w.disks[i] = vfs.NewMem()
-		w.stores[i] = openMem(t, w.disks[i], append(change, func(o *Options) { o.Sequencer = twin{order, i} })...)
+		w.stores[i] = openMem(t, w.disks[i], append(change, func(o *Options) { o.Sequencer = twin{twinOrder: order, index: i} })...)
 		t.Cleanup(func() { w.stores[i].Close() })
 	}
 	s := w.stores[0]

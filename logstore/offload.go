@@ -14,7 +14,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/object"
 	"github.com/polylog-broker/polylog/logstore/record"
-	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 const (
@@ -51,16 +50,13 @@ func (s *Store) requests() bucket.Bucket { return bucketretry.New(s.opts.Bucket,
 // its predecessor fails.
 //
 // The error is a *BucketError, a *ConflictError if a condition has failed or the local start offset
-// has moved, an *InvalidError if the log cannot have remote records yet, or one of Read or Commit.
+// has moved, an *InvalidError if the store has no bucket, or one of Read or Commit.
 // An object that was uploaded stays in the bucket after an error, because its transaction may still
 // take effect.
 func (s *Store) Offload(ctx context.Context, sh Shard, how Offload) (_ RemoteObject, ok bool, err error) {
 	var none RemoteObject
 	if s.opts.Bucket == nil {
 		return none, false, &InvalidError{"the store has no bucket"}
-	}
-	if !s.AllHaveRevision(revision.Tiers) {
-		return none, false, &InvalidError{fmt.Sprintf("cannot offload records until all nodes have revision %d; finish the upgrade", revision.Tiers)}
 	}
 	due, err := s.beginOffload(ctx, sh, how)
 	if due == nil {

@@ -286,15 +286,6 @@ func TestOffloadKeepsToItsBounds(t *testing.T) {
 	x.expectAll()
 }
 
-func TestNothingIsOffloadedWhileAnOlderProgramMayReadTheLog(t *testing.T) {
-	t.Parallel()
-	x := newTiered(t, 40, func(o *Options) { o.Downgradable = true })
-	_, _, err := x.Offload(t.Context(), x.sh, Offload{Before: 40, MinBytes: 1})
-	if !errors.As(err, new(*InvalidError)) || x.faulty.Calls(buckettest.Put) != 0 {
-		t.Errorf("got %v after %d uploads", err, x.faulty.Calls(buckettest.Put))
-	}
-}
-
 func TestOnlyDeadObjectsAreForgotten(t *testing.T) {
 	t.Parallel()
 	x := newTiered(t, 40)

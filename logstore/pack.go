@@ -10,7 +10,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore/direct"
 	"github.com/polylog-broker/polylog/logstore/internal/machine"
 	"github.com/polylog-broker/polylog/logstore/record"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/logstore/timing"
 )
 
@@ -87,7 +86,7 @@ func (s *Store) PackFrom(ctx context.Context, from *direct.Producer, appends []O
 	if bytes == 0 {
 		return nil, direct.Small
 	}
-	if s.packer.packing.Load() == nil || !s.AllHaveRevision(revision.Stubs) || s.refusesMessages() {
+	if s.packer.packing.Load() == nil || s.refusesMessages() {
 		return nil, direct.Refused
 	}
 	if way := s.packer.choose(from, bytes, messages); way != direct.Uploaded {

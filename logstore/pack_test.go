@@ -365,13 +365,6 @@ func TestAWriterKeepsTimeForItsCommit(t *testing.T) {
 	})
 }
 
-func TestNoPackIsWrittenForOlderPrograms(t *testing.T) {
-	withPacks(t, func(t *testing.T, x packing) {
-		x.write(8)
-		x.expectStubsAt()
-	}, func(o *Options) { o.Downgradable = true })
-}
-
 func TestNoStubLeavesOrEntersTheStore(t *testing.T) {
 	withPacks(t, func(t *testing.T, x packing) {
 		x.write(100)

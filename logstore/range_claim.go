@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 
 	"github.com/polylog-broker/polylog/logstore/internal/machine"
-	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 type (
@@ -14,10 +13,6 @@ type (
 	// Lot is one recipient's part of a Slide.
 	Lot = machine.Lot
 )
-
-// CanSlide reports whether a transaction may have a Slide. Slides are automatic, so the rules of
-// CanDeal apply to them too.
-func (s *Store) CanSlide() bool { return s.AllHaveRevision(revision.Slides) && s.CanDeal() }
 
 // writes reports whether the transaction has an entry if it succeeds.
 func (t *Txn) writes() bool { return len(t.Do) > 0 || t.Slide != nil }

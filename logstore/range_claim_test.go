@@ -107,25 +107,6 @@ func TestSlideOutsideTheFormatIsInvalid(t *testing.T) {
 	}
 }
 
-type orderAtRevision9 struct{ *sharedOrder }
-
-func (orderAtRevision9) LowestRevision() int { return 9 }
-
-func TestSlideIsNotProposedUnlessAllCanReadIt(t *testing.T) {
-	t.Parallel()
-	for name, change := range map[string]func(*Options){
-		"an older node":  func(o *Options) { o.Sequencer = orderAtRevision9{o.Sequencer.(*sharedOrder)} },
-		"a stopped node": func(o *Options) { o.Sequencer = orderWithAbsentee{o.Sequencer.(*sharedOrder)} },
-	} {
-		x := newTable(t, change)
-		x.expect("", x.add(5))
-		x.expectSlide(x.slideTxn(0, 5, 1), "")
-		if slices.ContainsFunc(x.order.proposals, func(p []byte) bool { return VersionOf(p) == rangeClaimProposal }) {
-			t.Errorf("a slide was proposed to %s", name)
-		}
-	}
-}
-
 func sampleSlide() *Txn {
 	return &Txn{Slide: &Slide{
 		Shard: 300, Cursor: "c", Window: Range{From: 2, To: 5}, Receipts: 1, ReceiptKey: []byte("k"), Time: -1,

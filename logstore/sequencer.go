@@ -1,6 +1,11 @@
 package logstore
 
-import "context"
+import (
+	"context"
+	"errors"
+
+	"github.com/polylog-broker/polylog/logstore/revision"
+)
 
 // Sequencer orders transactions for several stores, typically through a replicated log. Every store
 // that follows it applies the same proposals in the same order, with the same result. Without a
@@ -22,6 +27,34 @@ type Sequencer interface {
 	Attach(s *Store) error
 	// Available returns an *UnavailableError if proposals are currently rejected.
 	Available() error
+	// AwaitConfirmed waits until the store has applied every transaction that any store had applied
+	// before the call, without a write. It returns false if it cannot be sure of that.
+	AwaitConfirmed(ctx context.Context) bool
+	// LowestRevision returns the lowest revision among the followers.
+	LowestRevision() int
+	// Staged returns the location of the proposal being delivered, or the zero Place if it was not
+	// staged (stage.go). The store calls it inside deliver.
+	Staged() Place
+	// Admit returns nil when the followers' disks have space for a proposal that adds records. It
+	// replaces the store's own disk alarm, and may wait. moves is as in Room.Refusal. The errors are
+	// those of Propose, and *DiskFullError.
+	Admit(ctx context.Context, bytes int, moves bool) error
+	// DiskAlarm reports whether a follower's disk blocks publishers.
+	DiskAlarm() bool
+	// FetchBatch returns the result of StoredBatch on another store.
+	FetchBatch(ctx context.Context, sh Shard, base int64, since uint64) (batch []byte, seq uint64, err error)
+}
+
+// WithoutPeers supplies the methods of a Sequencer that knows nothing about its other followers.
+type WithoutPeers struct{}
+
+func (WithoutPeers) AwaitConfirmed(context.Context) bool    { return false }
+func (WithoutPeers) LowestRevision() int                    { return revision.Latest }
+func (WithoutPeers) Staged() Place                          { return Place{} }
+func (WithoutPeers) Admit(context.Context, int, bool) error { return nil }
+func (WithoutPeers) DiskAlarm() bool                        { return false }
+func (WithoutPeers) FetchBatch(context.Context, Shard, int64, uint64) ([]byte, uint64, error) {
+	return nil, 0, errors.New("no other node is known")
 }
 
 // ProposalID lets a store recognize its own proposals when they are delivered.
@@ -75,13 +108,6 @@ func (s *Store) CatchUp(ctx context.Context) error {
 	return err
 }
 
-// ReadingSequencer is a Sequencer that can catch up without a write.
-type ReadingSequencer interface {
-	// AwaitConfirmed waits until the store has applied every transaction that any store had applied
-	// before the call. It returns false if it cannot be sure of that.
-	AwaitConfirmed(ctx context.Context) bool
-}
-
 // ReadBarrier catches up for a request that may change nothing.
 type ReadBarrier struct{ Store *Store }
 
@@ -89,7 +115,7 @@ type ReadBarrier struct{ Store *Store }
 // proposals in flight either, so it cannot resolve an unknown outcome.
 func (b ReadBarrier) Await(ctx context.Context) error {
 	s := b.Store
-	if seq, is := s.opts.Sequencer.(ReadingSequencer); is && seq.AwaitConfirmed(ctx) {
+	if s.follower != nil && s.follower.seq.AwaitConfirmed(ctx) {
 		return s.AwaitDurable(ctx) // a local request, which makes the applied records readable
 	}
 	return s.CatchUp(ctx)

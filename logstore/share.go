@@ -9,32 +9,13 @@ import (
 // ShareBatch has the effect of AppendBatch. If the operation directly before it appends the same
 // batch (the same memory, not equal bytes), the batch is stored and replicated once for both, and
 // counts once against MaxTxn. Each shard has offsets and deletions of its own for the records.
-//
-// While Store.CanShare is false, each shard gets a copy.
 func ShareBatch(sh Shard, b record.Batch) Op {
 	return machine.Change{Kind: machine.OpAppend, Shared: true, Shard: sh, Batch: b}.Op()
 }
 
-// SharingSequencer is a Sequencer that knows which formats its followers read. With any other
-// Sequencer a store proposes no shared batches.
-type SharingSequencer interface {
-	Sequencer
-	// CanShare reports whether every follower reads format version 2.
-	CanShare() bool
-}
-
-// CanShare reports whether ShareBatch currently shares batches instead of copying them.
-func (s *Store) CanShare() bool {
-	if s.follower == nil {
-		return true
-	}
-	seq, knows := s.follower.seq.(SharingSequencer)
-	return knows && seq.CanShare()
-}
-
 // sharesAt reports whether operation i exists and uses the stored batch of the operation before it.
 func (t *Txn) sharesAt(i int) bool {
-	if i == 0 || i >= len(t.Do) || !t.change(i).Shared || t.copies {
+	if i == 0 || i >= len(t.Do) || !t.change(i).Shared {
 		return false
 	}
 	own, before := t.change(i).Batch.Bytes(), t.change(i-1).Batch.Bytes()

@@ -1,7 +1,6 @@
 package logstore
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -241,25 +240,18 @@ func TestRepairOfAHeaderKeepsTheFormatVersion(t *testing.T) {
 	}
 }
 
-func TestNothingIsSharedWhileAFollowerCannotReadIt(t *testing.T) {
+func TestAProposalHasASharedBatchOnce(t *testing.T) {
 	t.Parallel()
-	large := batchOf(1, strings.Repeat("x", 2<<20))
-	for version, copies := range map[int]int{1: 3, 2: 1} {
-		order := newSharedOrder()
-		order.hasOld.Store(version == 1)
-		f := newFanout(t, 3, func(o *Options) { o.Sequencer = order })
-		f.publish(1)
-		if p := order.proposals[len(order.proposals)-1]; VersionOf(p) != version || len(p)/10_000 != copies {
-			t.Errorf("a proposal of version %d has %d bytes, want version %d and %d copies", VersionOf(p), len(p), version, copies)
-		}
-		spare := newShard(t, f.s, "not in the model")
-		_, err := f.s.Commit(context.Background(), Txn{Do: sharedBy(large, slices.Repeat([]Shard{spare}, 40)...)})
-		if version == 1 && !errors.As(err, new(*LimitError)) || version == 2 && err != nil {
-			t.Errorf("40 times 2 MiB in version %d: %v", version, err)
-		}
-		if r := f.verify(); r.Format != version {
-			t.Errorf("the log has format %d, want %d", r.Format, version)
-		}
+	order := newSharedOrder()
+	f := newFanout(t, 3, func(o *Options) { o.Sequencer = order })
+	f.publish(1)
+	if p := order.proposals[len(order.proposals)-1]; VersionOf(p) != 2 || len(p)/10_000 != 1 {
+		t.Errorf("a proposal of version %d has %d bytes", VersionOf(p), len(p))
+	}
+	large, spare := batchOf(1, strings.Repeat("x", 2<<20)), newShard(t, f.s, "not in the model")
+	mustCommit(t, f.s, sharedBy(large, slices.Repeat([]Shard{spare}, 40)...)...)
+	if r := f.verify(); r.Format != 2 {
+		t.Errorf("the log has format %d", r.Format)
 	}
 }
 

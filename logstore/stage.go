@@ -24,14 +24,6 @@ type Place struct {
 	Pos     uint32
 }
 
-// StagingSequencer is a Sequencer that may deliver proposals from staged bytes.
-type StagingSequencer interface {
-	Sequencer
-	// Staged returns the location of the proposal being delivered, or the zero Place if it was not
-	// staged. The store calls it inside deliver.
-	Staged() Place
-}
-
 // ErrNotStaged means that the active segment cannot take the bytes. A later one may.
 var ErrNotStaged = errors.New("the active segment cannot accept staged data")
 
@@ -39,7 +31,7 @@ var ErrNotStaged = errors.New("the active segment cannot accept staged data")
 // begin. The log does not interpret, sync or verify them. The caller syncs and reads them through
 // LinkSegment. After the first call, new segments have format version 3.
 func (s *Store) Stage(pieces ...[]byte) (Place, error) {
-	if _, links := s.fs.(vfs.Linker); !links || s.follower == nil || s.opts.Downgradable {
+	if _, links := s.fs.(vfs.Linker); !links || s.follower == nil {
 		return Place{}, ErrNotStaged
 	}
 	st := &staging{pieces: pieces}

@@ -130,23 +130,6 @@ func restoreFromNewBackup(t *testing.T, nodes ...*harness.Broker) {
 	}
 }
 
-// A pinned cluster may have nodes of 0.9.0, and all nodes must give the same answers.
-func TestPartitionEndsShowTheGapUntilAllNodesHideIt(t *testing.T) {
-	t.Parallel()
-	sim.Only(t, seed.Of(t))
-	env := []string{admin.SecretEnv, fixedGap, "POLYLOG_STORAGE_PINNED_REVISION=9"}
-	for want, nodes := range map[int64][]*harness.Broker{
-		0:         {harness.Start(t, harness.Options{Alone: true, Env: env})},
-		offsetGap: harness.StartCluster(t, harness.ClusterOptions{Env: env}).Nodes,
-	} {
-		client.CreateTopic(t, nodes[0], "quiet", 1)
-		restoreFromNewBackup(t, nodes...)
-		if _, end := client.Bounds(t, nodes[0], "quiet"); end[0] != want {
-			t.Errorf("with %d nodes, the end is %d, want %d", len(nodes), end[0], want)
-		}
-	}
-}
-
 func readPartitionEnds(t *testing.T, b *harness.Broker, when string) {
 	time.Sleep(15 * time.Second) // simulated, for expiry, retention and compaction
 	c, groups := client.Kafka(t, b, fetchByName), kadm.NewClient(client.ClusterKafka(t, b))

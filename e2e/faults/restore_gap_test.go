@@ -125,10 +125,10 @@ func restoreWithProducersFirst(t *testing.T, nodes ...*harness.Broker) {
 	client.ExpectConsumed(t, conn, "late", []string{"plain", "committed", "stomp", "settled"})
 }
 
-func TestARestoreWithoutAGapIsReportedAndRefusesLostOffsets(t *testing.T) {
+func TestARestoreWithoutAGapRefusesLostOffsets(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, seed.Of(t))
-	b := harness.Start(t, harness.Options{Alone: true, Env: []string{"POLYLOG_STORAGE_PINNED_REVISION=8"}})
+	b := harness.Start(t, harness.Options{Alone: true, Env: []string{"POLYLOG_RESTORE_OFFSET_GAP=0"}})
 	client.CreateTopic(t, b, "events", 1)
 	client.Produce(t, client.Kafka(t, b), client.Record("events", 0, "kept"))
 	restartAsRestored(t, b)
@@ -153,7 +153,7 @@ func TestARestoreWithoutAGapIsReportedAndRefusesLostOffsets(t *testing.T) {
 		}
 	}
 	time.Sleep(10 * time.Second) // incidents are collected periodically
-	admin.LoginSays(t, b, "status", 0, "reused-offsets", "lost-offset")
+	admin.LoginSays(t, b, "status", 0, "lost-offset")
 }
 
 func TestConsumersRevealASecondRestoreOfTheSameBackup(t *testing.T) {

@@ -117,9 +117,9 @@ func TestChartRefusesAnonymousClientsByDefault(t *testing.T) {
 }
 
 func TestChartPinsTheRevision(t *testing.T) {
-	objects, err := render(t, "pinnedRevision: 7")
+	objects, err := render(t, "pinnedRevision: 10")
 	must(t, err)
-	if got := settings(t, objects).Storage.PinnedRevision; got != 7 {
+	if got := settings(t, objects).Storage.PinnedRevision; got != 10 {
 		t.Errorf("the pinned revision is %d", got)
 	}
 }

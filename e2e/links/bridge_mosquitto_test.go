@@ -307,16 +307,3 @@ func TestABridgeRestoresTheRetainedMessagesThatCameFromAWipedRemote(t *testing.T
 	proxy.switchTo(wiped)
 	connect(t, wiped, "c/r").hears("c/r=on")
 }
-
-func TestMosquittosBehaviourWaitsForTheUpgrade(t *testing.T) {
-	t.Parallel()
-	sim.Only(t, 1)
-	here := siteOf(t, harness.Start(t, harness.Options{Alone: true, Env: []string{"POLYLOG_STORAGE_PINNED_REVISION=7"}}))
-	const plain = `"uri":"mqtt://centre.example","topics":[{"filter":"#"}]`
-	const value = `"value":{"local-clean-start":true,` + plain + `}`
-	here.put("bridge", "plain", plain)
-	here.as("guest", 400, "PUT parameters/bridge/%2F/up", "{"+value+"}", "possible once")
-	here.api("POST definitions", `{"parameters":[{"vhost":"/","component":"bridge","name":"up",`+value+`}]}`)
-	here.awaitLinks(`"state":"paused"`)
-	admin.LoginSays(t, here.b, "link resume up", 1, "possible once")
-}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"slices"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -248,42 +247,4 @@ func TestRetentionSurvivesAnAdoptionAndAnUnpairing(t *testing.T) {
 	must(t, k.plan())
 	k.replace("paired", nil)
 	k.awaitValue("paired", retentionMillis, ninetyDays, inheritedSource)
-}
-
-// Terraform replaces a topic if its factor differs and a broker lacks the reassignment requests.
-func TestPinnedClusterGivesTerraformNoReasonToReplaceATopic(t *testing.T) {
-	t.Parallel()
-	sim.Test(t)
-	c := harness.StartCluster(t, harness.ClusterOptions{Args: []string{"--set", "storage.pinned_revision=8"}})
-	must(t, admin.AwaitSettled(c))
-	k, ctx := newTopicTool(t, c.Nodes[0].Kafka, map[string]managedTopic{}), t.Context()
-	k.create("orders", managedTopic{2, 3, map[string]string{retentionMillis: ninetyDays}})
-	must(t, c.Nodes[2].Stop())
-	k.awaitHealth("orders", 1)
-
-	versions, err := (&kmsg.ApiVersionsRequest{ClientSoftwareName: "tool", ClientSoftwareVersion: "1"}).RequestWith(ctx, k.node)
-	must(t, err)
-	for _, key := range []kmsg.Key{kmsg.AlterPartitionAssignments, kmsg.ListPartitionReassignments} {
-		if !slices.ContainsFunc(versions.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key.Int16() }) {
-			t.Errorf("%s is not served", key.Name())
-		}
-	}
-	parts, err := k.partitions("orders")
-	must(t, err)
-	one := []int32{parts[0].Leader}
-	moved, err := k.AlterPartitionAssignments(ctx, kadm.AlterPartitionAssignmentsReq{"orders": {0: one, 1: one}})
-	must(t, err)
-	must(t, client.ExpectText(moved["orders"][0].ErrMessage, "storage.pinned_revision"))
-
-	terraform := kadm.NewClient(client.Kafka(t, c.Nodes[0], kgo.ClientID("terraform-provider-kafka")))
-	if _, err := terraform.DeleteTopic(ctx, "orders"); err != kerr.PolicyViolation {
-		t.Errorf("Terraform deletes a topic while a node is down: %v", err)
-	}
-	must(t, k.plan())
-	must(t, c.Nodes[2].Start())
-	k.awaitHealth("orders", 0)
-	client.Await(t, "the deletion", func() error {
-		_, err := terraform.DeleteTopic(ctx, "orders")
-		return err
-	})
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/polylog-broker/polylog/gateway/tiering"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/restored"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/logstore/vfs/dryfs"
 	"github.com/polylog-broker/polylog/viewlayer/epoch"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -54,10 +53,6 @@ func (r *restoreEffects) print(ctx context.Context, w io.Writer, dir string, tak
 	if c == nil {
 		c, whose = config.Default(), "the default"
 	}
-	if c.Storage.Downgradable || cmp.Or(c.Storage.PinnedRevision, revision.Latest) < revision.Restores {
-		fmt.Fprintln(w, "WARNING: remove storage.pinned_revision and storage.downgradable before the start. "+
-			"Otherwise running clients are not told of the restore, and retention runs at once.")
-	}
 	printOffsetGap(w, c, whose, time.Since(taken))
 	const listed = 10
 	var expired []string
@@ -90,9 +85,8 @@ func (r *restoreEffects) print(ctx context.Context, w io.Writer, dir string, tak
 
 // printOffsetGap prints the highest write rate at which the offsets of lost records are not reused.
 func printOffsetGap(w io.Writer, c *config.Config, whose string, age time.Duration) {
-	isPinned := c.Storage.Downgradable || cmp.Or(c.Storage.PinnedRevision, revision.Latest) < revision.OffsetGaps
 	gap := restored.Gap(c.Restore.OffsetGap, age)
-	if gap == 0 || c.Restore.ReconnectWindow == 0 || isPinned {
+	if gap == 0 || c.Restore.ReconnectWindow == 0 {
 		fmt.Fprintf(w, "With %s settings, restore.offset_gap is off, so the offsets of lost records are reused.\n", whose)
 		return
 	}

@@ -39,9 +39,8 @@ func TestRestoreWarnsOfWhatTheStartWillDo(t *testing.T) {
 		t.Fatal(err)
 	}
 	for setting, warning := range map[string]string{
-		"retention.time=7d":         `1 of 2 offsets of topic "events"`,
-		"retention.time=9d":         "",
-		"storage.pinned_revision=7": "running clients are not told",
+		"retention.time=7d": `1 of 2 offsets of topic "events"`,
+		"retention.time=9d": "",
 	} {
 		args := []string{"restore", "-set", setting, "-data", filepath.Join(t.TempDir(), "data"), backup}
 		code, out, said := output(func(env Env) int { return Run(t.Context(), env, args) })

@@ -239,7 +239,7 @@ func unlike(t *testing.T, s setting) string {
 	case offsetGap:
 		return "1000"
 	case pinnedRevision:
-		return "7"
+		return "10"
 	case size:
 		return FormatSize(max(*v.to/2, 2<<10, v.min))
 	case duration:

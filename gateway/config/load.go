@@ -161,6 +161,7 @@ func (l *loader) readEnv(env map[string]string) {
 // removedKeys says why each key of an earlier release is no longer needed. A saved configuration
 // must still load.
 var removedKeys = map[string]string{
+	"storage.downgradable": "a rollback to 0.2.0 is no longer possible",
 	"kafka.protect_queues": "DeleteTopics always refuses queues and streams",
 }
 

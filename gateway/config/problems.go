@@ -12,7 +12,7 @@ import (
 type Problems struct{ Accept []string }
 
 // removedProblems are kinds of earlier releases. A saved configuration must still load.
-var removedProblems = []string{"deleted-in-use", "unpaired"}
+var removedProblems = []string{"capture-incomplete", "deleted-in-use", "unpaired"}
 
 // checkAcceptedProblems refuses entries of problems.accept that would hide nothing, or too much.
 func (l *loader) checkAcceptedProblems() {

@@ -2,14 +2,13 @@ package config
 
 import (
 	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 // pinnedRevision is a revision, or 0 for none.
 type pinnedRevision struct{ number }
 
 func pinOf(to *int) pinnedRevision {
-	return pinnedRevision{number{to, upgrade.OldestPin, revision.Latest}}
+	return pinnedRevision{number{to, revision.Oldest, revision.Latest}}
 }
 
 func (v pinnedRevision) allowed() string { return orZero(v.number.allowed(), "automatic") }

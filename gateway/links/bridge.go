@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/web/api"
-	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
@@ -136,7 +135,7 @@ func (d definition) bridge() plan {
 	if b.version = map[string]wire.Version{"": wire.V311, "3.1.1": wire.V311, "5": wire.V5, "5.0": wire.V5}[d.Text(d.key("version"))]; b.version == 0 {
 		d.Refuse("version", "must be 3.1.1 or 5")
 	}
-	d.readBridgeOptions(&p)
+	d.readBridgeOptions(b)
 	topics, _ := d.Values[d.key("topics")].([]any)
 	if len(topics) == 0 || len(topics) > rulesMax {
 		d.Refuse("topics", fmt.Sprintf(`must be a list of 1 to %d objects like {"filter": "sensors/#", "direction": "out"}`, rulesMax))
@@ -148,50 +147,30 @@ func (d definition) bridge() plan {
 			d.Refuse("topics", fmt.Sprintf("has an error in entry %d: %v", i+1, err))
 		}
 	}
-	// Older nodes reject this definition. It is safe, because the remote echoes each message once and
-	// the echo is not sent again.
-	p.needsRevision = p.needsRevision || b.version == wire.V311 && !b.triesPrivate && echoes(b.out, b.in)
 	return p
 }
 
 // readBridgeOptions reads the keys that select Mosquitto's behaviour. Their defaults keep the
 // meaning of definitions that were stored without them.
-func (d definition) readBridgeOptions(p *plan) {
-	b := p.bridge
-	key := func(name string) string {
-		p.needsRevision = p.needsRevision || d.Has(name)
-		return d.key(name)
-	}
+func (d definition) readBridgeOptions(b *bridge) {
 	choice := func(name string, values ...string) string {
-		value := cmp.Or(d.Text(key(name)), values[0])
+		value := cmp.Or(d.Text(d.key(name)), values[0])
 		if !slices.Contains(values, value) {
 			d.Refuse(name, "must be one of "+strings.Join(values, ", "))
 		}
 		return value
 	}
-	b.qosMax = uint8(d.Number(key("max-qos"), 1, 2, 1))
-	b.isLocalClean = d.Flag(key("local-clean-start"), false)
-	b.queuesQoS0 = d.Flag(key("queue-qos0"), true)
-	b.resendsRetained = d.Flag(key("resend-retained"), false)
-	b.combinesRules = d.Flag(key("combine-topics"), false)
+	b.qosMax = uint8(d.Number(d.key("max-qos"), 1, 2, 1))
+	b.isLocalClean = d.Flag(d.key("local-clean-start"), false)
+	b.queuesQoS0 = d.Flag(d.key("queue-qos0"), true)
+	b.resendsRetained = d.Flag(d.key("resend-retained"), false)
+	b.combinesRules = d.Flag(d.key("combine-topics"), false)
 	b.failover = choice("failover", failoverOrdered, failoverPrimary, failoverRoundRobin)
 	b.notifications = choice("notifications", notifyNobody, notifyLocal, notifyBoth)
-	b.notificationTopic = d.Text(key("notification-topic"))
+	b.notificationTopic = d.Text(d.key("notification-topic"))
 	if b.notifications != notifyNobody && !wire.ValidTopic(b.stateTopic(b.clientID)) {
 		d.Refuse("notification-topic", "must be an MQTT topic without wildcards; by default it contains the client id")
 	}
-}
-
-// CheckStartable returns why a stored parameter cannot be started yet. An older leader would ignore
-// a bridge's newer keys, and could forward the very messages that they exclude.
-func CheckStartable(store *logstore.Store, p policy.Parameter) error {
-	if err := CheckUpgraded(store); err != nil || p.Component != Bridge {
-		return err
-	}
-	if err := CheckRevision(store, p); err != nil {
-		return api.BadRequest("%v", err)
-	}
-	return nil
 }
 
 // HasOverlappingTopics reports whether a message can match several topics of a bridge.

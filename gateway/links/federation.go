@@ -25,13 +25,13 @@ func (d definition) upstream(vhost string) plan {
 	p.consumerTag = orEmpty(d.name("consumer-tag"))
 	p.trustsUserID = d.Flag(d.key("trust-user-id"), false)
 	p.keepsUpstream = d.Text(d.key("resource-cleanup-mode")) == "never"
-	if d.number(&p, d.key("max-hops"), math.MaxInt32) > 1 {
+	if d.number(d.key("max-hops"), math.MaxInt32) > 1 {
 		d.Refuse("max-hops", "must be 1: federation supports only one hop, so define an upstream for every other broker")
 	}
 	var b message.TableBuilder
 	for _, name := range []string{"expires", "message-ttl"} {
 		if d.Has(d.key(name)) {
-			b.Int64("x-"+name, int64(d.number(&p, name, 1<<62)))
+			b.Int64("x-"+name, int64(d.number(name, 1<<62)))
 		}
 	}
 	b.Text("x-internal-purpose", "federation")

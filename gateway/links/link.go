@@ -12,9 +12,6 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/web/api"
-	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
@@ -63,8 +60,6 @@ type plan struct {
 	consumerTag string // used at a remote source
 
 	unknown []string // the keys that were not recognized
-	// needsRevision means that nodes before revision.LinkOptions would refuse or misread the plan.
-	needsRevision bool
 }
 
 // end is a source or a target.
@@ -152,16 +147,6 @@ func CheckKeys(p policy.Parameter) error {
 	return nil
 }
 
-// CheckRevision refuses a definition that an older member of the cluster could not run as leader.
-func CheckRevision(store *logstore.Store, p policy.Parameter) error {
-	planned, _, _ := parse(p)
-	isNew := planned.needsRevision || slices.ContainsFunc(slices.Concat(planned.from.uris, planned.to.uris), func(u uri) bool { return u.needsRevision })
-	if obstacle := upgrade.Obstacle(store, revision.LinkOptions); isNew && obstacle != "" {
-		return fmt.Errorf("the definition uses a newer key, a fractional number or an unescaped URI character, which is possible once %s", obstacle)
-	}
-	return nil
-}
-
 // CheckVhosts returns an error if the caller may not enter the vhost of a URI without a host.
 func CheckVhosts(c *api.Call, p policy.Parameter) error {
 	planned, _, _ := parse(p)
@@ -225,7 +210,7 @@ func orEmpty(text *string) string {
 }
 
 // number reads a field that may have a fraction or an exponent, as RabbitMQ allows.
-func (d definition) number(p *plan, key string, most float64) float64 {
+func (d definition) number(key string, most float64) float64 {
 	if !d.Has(key) {
 		return 0
 	}
@@ -234,15 +219,13 @@ func (d definition) number(p *plan, key string, most float64) float64 {
 		d.Refuse(key, fmt.Sprintf("must be a number from 0 to %.0f", most))
 		return 0
 	}
-	_, notInteger := strconv.ParseInt(d.Text(key), 10, 64)
-	p.needsRevision = p.needsRevision || notInteger != nil
 	return n
 }
 
 // readPace reads the settings that shovels and upstreams have in common.
 func (d definition) readPace(p *plan) {
-	p.prefetch = int(math.Ceil(d.number(p, d.key("src-prefetch-count", "prefetch-count"), math.MaxInt32)))
-	p.delay = cmp.Or(time.Duration(d.number(p, d.key("reconnect-delay"), math.MaxInt32)*float64(time.Second)), defaultDelay)
+	p.prefetch = int(math.Ceil(d.number(d.key("src-prefetch-count", "prefetch-count"), math.MaxInt32)))
+	p.delay = cmp.Or(time.Duration(d.number(d.key("reconnect-delay"), math.MaxInt32)*float64(time.Second)), defaultDelay)
 	if mode := d.Text(d.key("ack-mode")); !slices.Contains([]string{"", "on-confirm", "on-publish", "no-ack"}, mode) {
 		d.Refuse("ack-mode", "must be on-confirm, on-publish or no-ack")
 	}

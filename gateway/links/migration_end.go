@@ -6,7 +6,6 @@ import (
 	"github.com/polylog-broker/polylog/gateway/migration/importstate"
 	"github.com/polylog-broker/polylog/gateway/web/api"
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
@@ -56,7 +55,7 @@ func PreventReplays(c *api.Call, all []Status) error {
 		if s.MayReplay || s.Of != digest(p.Value) {
 			continue
 		}
-		s.Paused, s.MayReplay = true, c.Store.AllHaveRevision(revision.LinkReplays)
+		s.Paused, s.MayReplay = true, true
 		txn := logstore.Txn{If: []logstore.Condition{logstore.KeyIs(keyOf(statePrefix, p), raw)}, Do: storing(c, p, s), MakesRoom: true}
 		if _, err := c.Store.Commit(c.Ctx, txn); err != nil {
 			return fmt.Errorf("pausing the link '%s': %w", p.Name, err)

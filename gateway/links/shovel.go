@@ -25,7 +25,6 @@ func (d definition) shovel() plan {
 	p.from.consumerArguments = d.Table(d.key("src-consumer-args"))
 	p.addsForwardHeaders = d.Flag(d.key("dest-add-forward-headers", "add-forward-headers"), false)
 	p.addsTimestamp = d.Flag(d.key("dest-add-timestamp-header", "add-timestamp-header"), false)
-	p.needsRevision = p.needsRevision || d.Has("add-timestamp-header")
 	p.consumerTag = orEmpty(d.name("src-consumer-name"))
 	if start, has := p.from.consumerArguments.Get(argStreamOffset); has {
 		if _, err := stream.ParseStart(start, partitionsIn(start), 0); err != nil {

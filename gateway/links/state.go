@@ -8,17 +8,13 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/web/api"
-	"github.com/polylog-broker/polylog/gateway/web/httpcall"
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
@@ -136,20 +132,9 @@ func (s *state) checkCreator(table *access.Table, vhost string) error {
 	return table.AllowTag(*s.Creator, access.TagPolicymaker)
 }
 
-// CheckUpgraded returns an error while a member of the cluster cannot run links.
-func CheckUpgraded(store *logstore.Store) error {
-	if obstacle := upgrade.Obstacle(store, revision.Links); obstacle != "" {
-		return httpcall.Refuse(http.StatusServiceUnavailable, "links can run once %s", obstacle)
-	}
-	return nil
-}
-
 // Put stores a parameter, and starts it with the caller's permissions. A paused link stays paused.
 // startsPaused applies to a new or changed link.
 func Put(c *api.Call, p policy.Parameter, startsPaused bool) (created bool, err error) {
-	if err := CheckUpgraded(c.Store); err != nil {
-		return false, err
-	}
 	if p.Component == UpstreamSet {
 		return c.Policies().SetParameter(c.Ctx, p)
 	}
@@ -180,12 +165,6 @@ func IsStored(b *api.Broker, p policy.Parameter) (isStored, wasStarted bool) {
 func SetPaused(c *api.Call, p policy.Parameter, paused bool) error {
 	if p.Value = c.Policies().Parameter(p); p.Value == nil || !IsComponent(p.Component) || p.Component == UpstreamSet {
 		return api.ErrNotFound
-	}
-	if err := CheckUpgraded(c.Store); err != nil {
-		return err
-	}
-	if err := CheckStartable(c.Store, p); err != nil && !paused {
-		return err
 	}
 	s, _ := readState(c.Store, p)
 	isInert := s.Of != digest(p.Value)

@@ -33,8 +33,6 @@ type uri struct {
 	shown          string // the URI for display, without the credentials and the query
 	// isAmbiguous means that an @ follows the host, so the host may be a part of the password.
 	isAmbiguous bool
-	// needsRevision means that nodes before revision.LinkOptions refuse the URI.
-	needsRevision bool
 }
 
 var defaultPorts = map[string]string{"amqp": "5672", "amqps": "5671", "mqtt": "1883", "mqtts": "8883"}
@@ -103,8 +101,6 @@ func splitURI(text string) (uri, error) {
 		host = strings.ToLower(unescaped(strings.Trim(host, "[]")))
 		u.address = net.JoinHostPort(cmp.Or(host, "localhost"), cmp.Or(port, defaultPorts[scheme]))
 	}
-	_, strict := url.Parse(text)
-	u.needsRevision = strict != nil || hasLateAt || strings.Contains(text, "#")
 	u.readQuery(parts[6])
 	return u, nil
 }

@@ -12,23 +12,23 @@ import (
 
 func TestURIsAreReadAsByRabbitMQ(t *testing.T) {
 	t.Parallel()
-	for text, want := range map[string]string{ // user, password, address, vhost, needsRevision
-		"amqp://":                      ",,,/,false",
-		"amqp:/v":                      ",,,v,false",
-		"amqp:///%2F":                  ",,,/,false",
-		"amqp:///team@prod":            ",,,team@prod,true",
-		"AMQPS://u:p@Host/":            "u,p,host:5671,/,false",
-		"amqp://u@h:1":                 "u,guest,h:1,/,false",
-		"amqp://u:@[::1]:1/a%20b":      "u,,[::1]:1,a b,false",
-		"amqp://u%40x:p+%2F:@@h":       "u@x,p+/:@,h:5672,/,false",
-		`amqp://u:^|{}[]<>" \é@h`:      `u,^|{}[]<>" \é,h:5672,/,true`,
-		"amqp://u:p@h%61/v#note":       "u,p,ha:5672,v,true",
-		"amqp://h/v@x":                 ",,h:5672,v@x,true",
-		"amqp://u:p@h/team@prod":       "u,p,h:5672,team@prod,true",
-		"amqps://u:p@h/v?password=a@b": "u,p,h:5671,v,true",
+	for text, want := range map[string]string{ // user, password, address, vhost
+		"amqp://":                      ",,,/",
+		"amqp:/v":                      ",,,v",
+		"amqp:///%2F":                  ",,,/",
+		"amqp:///team@prod":            ",,,team@prod",
+		"AMQPS://u:p@Host/":            "u,p,host:5671,/",
+		"amqp://u@h:1":                 "u,guest,h:1,/",
+		"amqp://u:@[::1]:1/a%20b":      "u,,[::1]:1,a b",
+		"amqp://u%40x:p+%2F:@@h":       "u@x,p+/:@,h:5672,/",
+		`amqp://u:^|{}[]<>" \é@h`:      `u,^|{}[]<>" \é,h:5672,/`,
+		"amqp://u:p@h%61/v#note":       "u,p,ha:5672,v",
+		"amqp://h/v@x":                 ",,h:5672,v@x",
+		"amqp://u:p@h/team@prod":       "u,p,h:5672,team@prod",
+		"amqps://u:p@h/v?password=a@b": "u,p,h:5671,v",
 	} {
 		u, err := parseURI(text, "amqp", "/")
-		if got := fmt.Sprintf("%s,%s,%s,%s,%t", u.user, u.password, u.address, u.vhost, u.needsRevision); got != want || err != nil {
+		if got := fmt.Sprintf("%s,%s,%s,%s", u.user, u.password, u.address, u.vhost); got != want || err != nil {
 			t.Errorf("%s is read as %s (%v), want %s", text, got, err, want)
 		}
 	}

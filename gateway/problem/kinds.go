@@ -225,11 +225,6 @@ var kinds = []Kind{
 			"Then stop the group, run 'polylog move QUEUE -to-group GROUP -topics auto -unread queued', and drop the copies with 'polylog queue purge QUEUE'.",
 	},
 	{
-		Name: "capture-incomplete", Acceptable: true, Manual: "reference/capture.md#limits",
-		Says: "The capture topic {name} in vhost {vhost} may miss messages, because not all nodes support capture topics.",
-		Step: "Upgrade all nodes and remove storage.pinned_revision, or reset the topic's capture.exchanges and capture.keys.",
-	},
-	{
 		Name: "schema-ignored", Acceptable: true, Manual: "reference/schemas.md#limits",
 		Says: "The queue {name} in vhost {vhost} was declared with x-schema-validation, but does not validate messages.",
 		Step: "Set schema.validation with 'polylog topic set'. Use the value none if validation should stay disabled.",

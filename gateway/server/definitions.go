@@ -48,10 +48,9 @@ func (g *Gateway) readDefinedUsers() error {
 }
 
 // loadDefinitions imports the file in the setting "definitions" before clients are served. If a
-// cluster node cannot finish now, it continues in the background: the import needs all members to
-// have joined and upgraded, and they may be waiting for this node to become ready. The import also
-// continues in the background at a full disk or a quota, because only the node's clients can free
-// space.
+// cluster node cannot finish now, it continues in the background, because the other members may be
+// waiting for this node to become ready. The import also continues in the background at a full disk
+// or a quota, because only the node's clients can free space.
 func (g *Gateway) loadDefinitions(ctx, loops context.Context) error {
 	file := g.opts.Config.Definitions
 	if file == "" {

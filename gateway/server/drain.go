@@ -47,9 +47,6 @@ func (g *Gateway) drain(ctx context.Context, failed bool) error {
 	go g.cancelWithoutMajority(ctx, cancel)
 	g.views.groups.Close() // members that wait for a rebalance would delay the shutdown
 	var wg sync.WaitGroup
-	if !failed {
-		wg.Go(func() { g.flushPeers(ctx) })
-	}
 	for _, f := range g.fronts {
 		wg.Go(func() {
 			if err := f.Drain(ctx); err != nil {

@@ -23,26 +23,15 @@ func (g *Gateway) handOver(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(handOverLimit, g.plan.drain/2))
 	defer cancel()
-	withdrawn, err := g.node.Withdraw(ctx)
+	err := g.node.Withdraw(ctx)
 	if g.kafka == nil {
 		return // after an error, the others learn of the shutdown when this node leaves
 	}
 	if err != nil {
 		g.log.Info("cannot redirect Kafka clients before shutdown; they will find the other nodes when they reconnect", zap.Error(err))
-	}
-	if withdrawn {
-		g.kafka.Redirect(ctx)
-	}
-}
-
-// flushPeers waits for lagging peers, whose latest writes might be unreadable for an older release.
-func (g *Gateway) flushPeers(ctx context.Context) {
-	if g.node == nil || g.store.Available() != nil {
 		return
 	}
-	if err := g.node.FlushPeers(ctx); err != nil {
-		g.log.Info("not all nodes have confirmed the shutdown; before a rollback to 0.6.0, start and stop this node once more", zap.Error(err))
-	}
+	g.kafka.Redirect(ctx)
 }
 
 func kafkaIDs(members []cluster.Member) (ids []int32) {

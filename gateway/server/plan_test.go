@@ -32,7 +32,7 @@ var elsewhere = map[string]string{
 var others = settings{
 	"data": "/elsewhere", "node": "other", "sync.policy": "os", "sync.interval": "1s", "sync.deliver_early": "all",
 	"storage.segment_bytes": "1MiB", "storage.checkpoint_bytes": "2MiB",
-	"storage.disk_timeout": "78s", "storage.clean_rate": "0", "storage.open_files": "17", "storage.downgradable": "true", "storage.free_min": "3MiB", "storage.scrub_rate": "0", "storage.erase_after": "79h",
+	"storage.disk_timeout": "78s", "storage.clean_rate": "0", "storage.open_files": "17", "storage.free_min": "3MiB", "storage.scrub_rate": "0", "storage.erase_after": "79h",
 	"amqp.listen": ":1", "amqp.connections": "11", "amqp.frame_max": "8KiB", "amqp.channel_max": "12", "amqp.heartbeat": "0s", "amqp.message_max": "3MiB",
 	"amqp.publish_buffer": "65KiB", "amqp.delivery_buffer": "66KiB", "amqp.unacked_max": "13", "amqp.handshake_timeout": "2s", "amqp.write_timeout": "3s", "amqp.close_timeout": "4s",
 	"amqp.v1":      "false",
@@ -74,7 +74,7 @@ var others = settings{
 	"tier.endpoint": "http://127.0.0.1:85", "tier.region": "here", "tier.access_key": "id", "tier.secret_key": "key", "tier.credentials": "instance",
 	"tier.snapshot_interval": "86s", "tier.addressing": "path", "tier.direct_min": "87KiB", "tier.direct_linger": "88ms",
 	"tier.ignore_adoption": "true", "restore.publish_delay": "89s", "restore.reconnect_window": "90s", "restore.offset_gap": "91",
-	"storage.pinned_revision": "7", "container.guess": "true", "proxy.from": "10.0.0.1",
+	"storage.pinned_revision": "10", "container.guess": "true", "proxy.from": "10.0.0.1",
 }
 
 // A key that nobody hands on would be a promise that nothing keeps.

@@ -82,7 +82,6 @@ func (g *Gateway) lastingProblems() []stats.Problem {
 	g.incidents.report(l)
 	g.findLoops(l)
 	g.findOverdueErasure(l)
-	g.findReusedOffsets(l)
 	l.node = ""
 	g.findStoppedImports(l)
 	g.findStuckLinks(l)

@@ -11,13 +11,10 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/cluster"
-	"github.com/polylog-broker/polylog/gateway/problem"
 	"github.com/polylog-broker/polylog/gateway/tiering"
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/restored"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/epoch"
 	"github.com/polylog-broker/polylog/viewlayer/group"
@@ -77,11 +74,7 @@ func (g *Gateway) recordRestore(ctx context.Context, s *logstore.Store) error {
 	if err := tiering.EndRetirement(ctx, s); err != nil {
 		g.log.Warn("a restored cluster serves no clients until you run 'polylog tier adopt'", zap.Error(err))
 	}
-	if obstacle := upgrade.Obstacle(s, revision.Restores); obstacle != "" {
-		g.log.Warn(unpreparedAdvice, zap.String("reason", "clients are notified of a restore only if "+obstacle))
-		return restored.MarkRecorded(dir)
-	}
-	gap := g.offsetGap(s)
+	gap := g.offsetGap()
 	switch err := g.writeRestoreEvent(ctx, topics, gap, resubscribe); {
 	case errtype.Is[*logstore.DiskFullError](err): // only consumers can free space, so the node must start
 		g.log.Warn(unpreparedAdvice, zap.Error(err))
@@ -106,25 +99,12 @@ func dateRestore(log *zap.Logger, dir string, taken time.Time) {
 }
 
 // offsetGap returns how many offsets the restore skips in each partition.
-func (g *Gateway) offsetGap(s *logstore.Store) int64 {
+func (g *Gateway) offsetGap() int64 {
 	c := g.plan.restore
 	if c.OffsetGap == 0 || c.ReconnectWindow == 0 { // a ReconnectWindow of 0 declares that nothing was lost
 		return 0
 	}
-	if obstacle := upgrade.Obstacle(s, revision.OffsetGaps); obstacle != "" {
-		g.log.Warn("new records will reuse the offsets of lost ones: restart Kafka and stream consumers, and reset offsets that they store",
-			zap.String("reason", "restore.offset_gap applies only if "+obstacle))
-		return 0
-	}
 	return restored.Gap(c.OffsetGap, g.now().Sub(restored.DataTime(g.plan.store.Dir)))
-}
-
-// findReusedOffsets reports a recent restore that could not leave the configured gap. The broker
-// cannot detect the consumers that skip records as a result.
-func (g *Gateway) findReusedOffsets(l *problemList) {
-	if g.plan.restore.OffsetGap != 0 && !g.store.AllHaveRevision(revision.OffsetGaps) && g.restorePoint().IsRecent(g.now()) {
-		l.report("reused-offsets", problem.Facts{Detail: "it left no gap, because the revision is pinned or an upgrade is unfinished"})
-	}
 }
 
 func (g *Gateway) writeRestoreEvent(ctx context.Context, topics *topic.Catalog, gap int64, resubscribe bool) error {

@@ -10,24 +10,22 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-func TestARestoreIsRecordedOnceUnlessTheRevisionIsPinned(t *testing.T) {
+func TestARestoreIsRecordedOnce(t *testing.T) {
 	t.Parallel()
-	for pin, isRecorded := range map[string]bool{"0": true, "7": false} {
-		c := configure(t, settings{"storage.pinned_revision": pin})
-		if err := errors.Join(launch(t, Options{Config: c}).end(), restored.Mark(c.Data)); err != nil {
-			t.Fatal(err)
-		}
-		b := launch(t, Options{Config: c})
-		epoch, hasWarned := b.views.epochs.Current(), b.logs.FilterMessage(unpreparedAdvice).Len() > 0
-		if (epoch > 0) != isRecorded || hasWarned == isRecorded {
-			t.Errorf("with the pin %s, the leader epoch is %d, and a warning was logged: %v", pin, epoch, hasWarned)
-		}
-		if err := b.end(); err != nil {
-			t.Fatal(err)
-		}
-		if again := launch(t, Options{Config: c}).views.epochs.Current(); again != epoch {
-			t.Errorf("a restart has raised the leader epoch from %d to %d", epoch, again)
-		}
+	c := configure(t, nil)
+	if err := errors.Join(launch(t, Options{Config: c}).end(), restored.Mark(c.Data)); err != nil {
+		t.Fatal(err)
+	}
+	b := launch(t, Options{Config: c})
+	epoch, hasWarned := b.views.epochs.Current(), b.logs.FilterMessage(unpreparedAdvice).Len() > 0
+	if epoch == 0 || hasWarned {
+		t.Errorf("the leader epoch is %d, and a warning was logged: %v", epoch, hasWarned)
+	}
+	if err := b.end(); err != nil {
+		t.Fatal(err)
+	}
+	if again := launch(t, Options{Config: c}).views.epochs.Current(); again != epoch {
+		t.Errorf("a restart has raised the leader epoch from %d to %d", epoch, again)
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/problem"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -101,9 +100,6 @@ func (g *Gateway) surveyTopics(ctx context.Context, l *problemList) {
 		about := problem.Facts{Vhost: t.Namespace, Name: t.Name}
 		if queue.IgnoresSchemaArgument(t) {
 			l.report("schema-ignored", about)
-		}
-		if t.Captures() && !g.store.AllHaveRevision(revision.Captures) {
-			l.report("capture-incomplete", about)
 		}
 		if hasLogins && t.IsSharedWithDevices() {
 			l.report("device-topic", about)

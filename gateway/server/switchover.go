@@ -42,7 +42,7 @@ func (g *Gateway) takeFinalSnapshot(ctx context.Context, limit time.Duration) {
 	switch s, err := g.tier.owner.TakeSnapshot(ctx, func(int64, int64) {}); {
 	case s != nil: // only the deletion of old snapshots can have failed
 		g.log.Info("the final snapshot is in the bucket", zap.Uint64("snapshot", s.Number))
-	case !errors.Is(err, tier.ErrNotOwner) && !errors.Is(err, tier.ErrNotUpgraded):
+	case !errors.Is(err, tier.ErrNotOwner):
 		g.log.Warn("the final snapshot failed, so a standby lacks the newest data; before a switchover, "+
 			"check the bucket and shutdown.timeout, then start and stop this broker again", zap.Error(err))
 	}

@@ -112,8 +112,6 @@ func (g *Gateway) findBucketProblems(l *problemList) {
 	case errors.Is(s.Trouble, tier.ErrNotOwner):
 		l.add("bucket", true, fmt.Sprintf("Nothing is uploaded or deleted: %v.", s.Trouble),
 			"If no other copy of this broker runs or will run again, run 'polylog tier adopt'.")
-	case errors.Is(s.Trouble, tier.ErrNotUpgraded):
-		l.add("bucket", false, fmt.Sprintf("Nothing is uploaded: %v.", s.Trouble), "Finish the upgrade.")
 	case s.Trouble != nil && !errors.Is(s.Trouble, tier.ErrNoRound):
 		l.add("bucket", true, fmt.Sprintf("The bucket cannot be used: %v.", s.Trouble),
 			"Check the bucket and the tier.* settings. Until then, records stay on local disks and reads of remote records block.")

@@ -2,27 +2,18 @@ package tiering
 
 import (
 	"context"
-	"errors"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/keywatch"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 // retiredKey exists from `polylog tier retire` until an adoption or a restore. Meanwhile no node
 // of the cluster serves clients or runs links, so its snapshots have everything that it confirmed.
 const retiredKey = "switchover/retired"
 
-// ErrRetireNeedsUpgrade means that a node of the cluster would keep serving its clients.
-var ErrRetireNeedsUpgrade = errors.New("a cluster can be retired once " + upgrade.Members)
-
 // Retire tells all nodes to stop serving. It first checks that the final snapshot is possible.
 func (n *Node) Retire(ctx context.Context) error {
 	store := n.Topics.Store()
-	if err := upgrade.Check(store, revision.OffsetGaps, ErrRetireNeedsUpgrade); err != nil {
-		return err
-	}
 	if _, err := n.Owner.Confirm(ctx); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@
 package logtest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -10,14 +11,16 @@ import (
 	"sync/atomic"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // Order is a logstore.Sequencer: a list of proposals that the attached stores follow. Its methods
 // may be called from any goroutine.
 type Order struct {
-	// HasOlder makes the stores believe that a node with an older program follows the log.
+	// HasOlder makes the stores believe that a node with revision.Oldest follows the log.
 	HasOlder atomic.Bool
 
+	logstore.WithoutPeers
 	*log
 	stores []*logstore.Store
 	held   bool     // nothing is delivered
@@ -145,5 +148,22 @@ func (o *Order) Follow(ctx context.Context, after uint64, deliver func(uint64, [
 	}
 }
 
-// AllUpgraded implements logstore.UpgradingSequencer.
-func (o *Order) AllUpgraded() bool { return !o.HasOlder.Load() }
+// LowestRevision implements logstore.Sequencer.
+func (o *Order) LowestRevision() int {
+	if o.HasOlder.Load() {
+		return revision.Oldest
+	}
+	return revision.Latest
+}
+
+// Admit implements logstore.Sequencer with the disk alarms of the attached stores.
+func (o *Order) Admit(_ context.Context, _ int, moves bool) (err error) {
+	o.mu.Lock()
+	stores := o.stores
+	o.mu.Unlock()
+	for _, s := range stores {
+		room := s.Room()
+		err = cmp.Or(err, room.Refusal("log", moves))
+	}
+	return err
+}

@@ -1,7 +1,7 @@
 package upgrade
 
 import (
-	"errors"
+	"strings"
 	"testing"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -11,28 +11,19 @@ import (
 )
 
 // mixed is an order whose oldest follower has a revision.
-type mixed struct {
-	*logtest.Order
-	lowest int
-}
-
-func (m mixed) LowestRevision() int { return m.lowest }
-
-func TestARefusalNamesItsCause(t *testing.T) {
+func TestAnObstacleNamesItsCause(t *testing.T) {
 	t.Parallel()
-	kind := errors.New("it works once " + Members)
+	mixed := logtest.New()
+	mixed.HasOlder.Store(true)
 	for name, c := range map[string]struct {
 		options logstore.Options
 		want    string
 	}{
-		"a single node":          {logstore.Options{}, ""},
-		"an upgraded cluster":    {logstore.Options{Sequencer: mixed{logtest.New(), revision.Latest}}, ""},
-		"a downgradable node":    {logstore.Options{Downgradable: true}, "it works once storage.downgradable is off"},
-		"a pinned node":          {logstore.Options{PinnedRevision: revision.Latest - 1}, "it works once storage.pinned_revision is removed"},
-		"a pin at the latest":    {logstore.Options{PinnedRevision: revision.Latest}, ""},
-		"a rolling upgrade":      {logstore.Options{Sequencer: mixed{logtest.New(), OldestPin - 1}}, kind.Error()},
-		"a pinned partner":       {logstore.Options{Sequencer: mixed{logtest.New(), revision.Latest - 1}}, kind.Error() + ", and none sets storage.pinned_revision"},
-		"a downgradable partner": {logstore.Options{Sequencer: mixed{logtest.New(), revision.First}}, kind.Error() + ", and storage.downgradable is off on each"},
+		"a single node":       {logstore.Options{}, ""},
+		"an upgraded cluster": {logstore.Options{Sequencer: logtest.New()}, ""},
+		"a pinned node":       {logstore.Options{PinnedRevision: revision.Latest - 1}, "storage.pinned_revision is removed"},
+		"a pin at the latest": {logstore.Options{PinnedRevision: revision.Latest}, ""},
+		"a rolling upgrade":   {logstore.Options{Sequencer: mixed}, "all members of the cluster have joined and are upgraded"},
 	} {
 		c.options.FS, c.options.Dir = vfs.NewMem(), "log"
 		s, err := logstore.Open(c.options)
@@ -40,9 +31,8 @@ func TestARefusalNamesItsCause(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer s.Close()
-		err = Check(s, revision.Latest, kind)
-		if c.want == "" && err != nil || c.want != "" && (!errors.Is(err, kind) || err.Error() != c.want) {
-			t.Errorf("%s gets %v", name, err)
+		if got, _, _ := strings.Cut(Obstacle(s, revision.Latest), ","); got != c.want {
+			t.Errorf("%s gets %q, want %q", name, got, c.want)
 		}
 	}
 }

@@ -3,16 +3,11 @@ package amqp
 import (
 	"reflect"
 	"testing"
-	"testing/synctest"
 
 	client "github.com/rabbitmq/amqp091-go"
 
-	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
-	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
 var ccKeys = []any{"copies"}
@@ -95,21 +90,6 @@ func TestDeadLetterWithANewKeyIgnoresCCAfterADelay(t *testing.T) {
 		q.check(q.b.server.o.Router.RouteDue(records.Record(), &to))
 		if len(to.Queues) != 1 || to.Queues[0].Name != "new" {
 			t.Errorf("the due letter goes to %d queues", len(to.Queues))
-		}
-	})
-}
-
-// An older node would route the letter by its CC header at its next death.
-func TestDeadLetterWithANewKeyLosesCCAtAnOlderRevision(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		b := newNode(t, logstore.Options{FS: vfs.NewMem(), PinnedRevision: revision.IgnoredCC - 1}, queue.Options{Node: "n1"})
-		q := b.timedQueue(t, "q", lettersTo("dead", nil))
-		q.declareWith("dead", nil)
-		q.rejectWithCC()
-		q.takeAll("copies")
-		if cc := q.takeAll("dead", "m")[0].Headers["CC"]; cc != nil {
-			t.Errorf("the letter has the CC header %v", cc)
 		}
 	})
 }

@@ -187,18 +187,6 @@ func TestAllPrioritiesExpireAndArePurged(t *testing.T) {
 	})
 }
 
-func TestQuorumQueueGetsNoPartitionsBesideAnOlderNode(t *testing.T) {
-	t.Parallel()
-	order, nodes := newCluster(t, 1)
-	order.HasOlder.Store(true)
-	p := nodes[0].peer(t, quorumQueue)
-	p.send("a1 b9")
-	p.gets("a1 b9")
-	order.HasOlder.Store(false)
-	p.send("a1 b9")
-	p.gets("b9 a1")
-}
-
 func TestInvalidServiceArgumentsAreRefusedByName(t *testing.T) {
 	t.Parallel()
 	b := newBroker(t)

@@ -197,11 +197,6 @@ var replyOfferCases = map[string]func(*replyPair){
 		next(p, p.replies)
 		p.server.holds("requests", p.queue.Name)
 	},
-	"a cluster with an older node stores replies": func(p *replyPair) {
-		p.serverLog.HasOlder.Store(true)
-		p.reply("a")
-		p.expect(1, "a")
-	},
 	"a queue with dead-lettering stores replies": func(p *replyPair) {
 		definition, _, err := message.ParseTable(table(p, "dead-letter-exchange", "amq.fanout"))
 		p.caller.ok(err)

@@ -86,7 +86,7 @@ func TestOnlyAQuorumQueueActivatesAHigherPriority(t *testing.T) {
 
 func TestRefusedSubscriptions(t *testing.T) {
 	t.Parallel()
-	order, nodes := newCluster(t, 1)
+	_, nodes := newCluster(t, 1)
 	nodes[0].peer(t, singleActive)
 	consume := func(exclusive bool, args client.Table) error {
 		_, err := nodes[0].open().Consume("q", "", false, exclusive, false, false, args)
@@ -95,8 +95,6 @@ func TestRefusedSubscriptions(t *testing.T) {
 	refusedWith(t, consume(true, nil), wire.AccessRefused)
 	refusedWith(t, consume(false, client.Table{"x-priority": "high"}), wire.PreconditionFailed)
 	refusedWith(t, consume(false, client.Table{"x-consumer-timeout": -1}), wire.PreconditionFailed)
-	order.HasOlder.Store(true)
-	refusedWith(t, consume(false, withPriority(1)), wire.PreconditionFailed)
 }
 
 // sweepAfter lets time pass and then runs the sweep for consumer timeouts.

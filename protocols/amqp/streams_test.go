@@ -101,23 +101,6 @@ func TestStreamFilterChoosesMessages(t *testing.T) {
 	}
 }
 
-func TestStreamsDelaysAndDeduplicationWaitForTheUpgrade(t *testing.T) {
-	order, nodes := newCluster(t, 1)
-	for _, hasOlder := range []bool{true, false} {
-		order.HasOlder.Store(hasOlder)
-		_, stream := nodes[0].open().QueueDeclare("s", true, false, false, false, client.Table{"x-queue-type": "stream"})
-		_, dedup := nodes[0].open().QueueDeclare("d", true, false, false, false, client.Table{"x-message-deduplication": true})
-		delayed := nodes[0].open().ExchangeDeclare("x", "x-delayed-message", true, false, false, false, client.Table{"x-delayed-type": "direct"})
-		for _, err := range []error{stream, dedup, delayed} {
-			if hasOlder {
-				refusedWith(t, err, wire.PreconditionFailed)
-			} else if err != nil {
-				t.Error(err)
-			}
-		}
-	}
-}
-
 func TestStreamsRefuseWhatTheyDoNotHave(t *testing.T) {
 	b := newBroker(t)
 	declare(t, declareStream(t, b).Channel, "classic")

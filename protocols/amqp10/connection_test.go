@@ -12,9 +12,7 @@ import (
 
 	"github.com/Azure/go-amqp"
 
-	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/seed"
-	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -64,14 +62,6 @@ func TestPlainWithoutAnInitialResponseIsChallenged(t *testing.T) {
 	if o := expect[*wire.SASLOutcome](p); o.Code != wire.SASLOK {
 		t.Errorf("the outcome is %d", o.Code)
 	}
-}
-
-func TestClientsWaitForTheRevision(t *testing.T) {
-	t.Parallel()
-	b := startOn(t, logstore.Options{FS: vfs.NewMem(), Downgradable: true})
-	c := b.dial()
-	<-c.Done()
-	b.refused(c.Err(), wire.NotImplemented)
 }
 
 func TestLimitsOfTheRegistryRefuseConnectionsAndSessions(t *testing.T) {

@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/internal/errtype"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -116,9 +114,6 @@ func isBareProton(open *wire.Open) bool {
 // the client.
 func (c *connection) admit(open *wire.Open) error {
 	limits := &c.srv.limits
-	if obstacle := upgrade.Obstacle(c.srv.o.Store, revision.AMQP10); obstacle != "" {
-		return raise(wire.NotImplemented, "AMQP 1.0 is supported once %s", obstacle)
-	}
 	if open.MaxFrameSize < wire.MinMaxFrameSize {
 		return raise(wire.InvalidField, "max-frame-size is %d, but must be at least %d", open.MaxFrameSize, wire.MinMaxFrameSize)
 	}

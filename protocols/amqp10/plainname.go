@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/protocols/amqp10/wire"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -94,10 +93,6 @@ func (c *connection) resolve(n naming, before earlier) (address, error) {
 	}
 	a.mayChange, meant.mayChange = true, true
 	a.isGuess = a.isQueue() && (n.kind == unsaid || n.kind == hintsTopic)
-	// An older node takes every name literally, and senders and receivers must agree.
-	if !c.srv.o.Store.AllHaveRevision(revision.LinkQueues) {
-		return a, nil
-	}
 	// A sender to an existing name does not wait, because a relay may send to thousands of them.
 	if before == unseen && (!c.isInUse(a) || n.isSource && a.isGuess) {
 		if err := c.srv.o.Router.CatchUp(c.Waits); err != nil {

@@ -1,7 +1,6 @@
 package amqp10
 
 import (
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -42,7 +41,7 @@ func (c *connection) makeProvisional(g guess, m *message.Published) error {
 // whether it did. It is safe for concurrent use.
 func (c *connection) weighAgain(g guess, m *message.Published) bool {
 	o := &c.srv.o
-	if !g.isQueue || !o.Store.AllHaveRevision(revision.LinkQueues) {
+	if !g.isQueue {
 		return false
 	}
 	names := exchange.Names{Router: o.Router, Namespace: c.vhost}

@@ -17,8 +17,7 @@ var features = []kmsg.ApiVersionsResponseSupportedFeature{
 }
 
 func (s *Server) finalizedFeatures() (on []kmsg.ApiVersionsResponseFinalizedFeature) {
-	managed := s.opts.Groups.ServesManaged()
-	served := map[string]bool{"group.version": managed, "share.version": managed && s.opts.Queues != nil, "transaction.version": s.servesTransactions()}
+	served := map[string]bool{"group.version": true, "share.version": s.opts.Queues != nil, "transaction.version": s.opts.Transactions != nil}
 	for _, f := range features {
 		if f.Name == "share.version" && !s.opts.Store.AllHaveRevision(revision.ShareDeadLetters) {
 			f.MaxVersion = 1 // level 2 has dead-letter topics (KIP-1191)
@@ -30,19 +29,6 @@ func (s *Server) finalizedFeatures() (on []kmsg.ApiVersionsResponseFinalizedFeat
 	return on
 }
 
-// offeredVersions leaves out the new group protocol while a cluster has older members. A client
-// that finds it at one node uses it with its coordinator, which may be an older node, instead of
-// falling back to the classic protocol.
-func (s *Server) offeredVersions() []kmsg.ApiVersionsResponseApiKey {
-	all := s.table.versions()
-	if !s.isClustered() || s.opts.Groups.ServesManaged() {
-		return all
-	}
-	return slices.DeleteFunc(all, func(k kmsg.ApiVersionsResponseApiKey) bool {
-		return k.ApiKey == int16(kmsg.ConsumerGroupHeartbeat)
-	})
-}
-
 func (c *call) apiVersions() {
 	req := c.req.(*kmsg.ApiVersionsRequest)
 	resp := req.ResponseKind().(*kmsg.ApiVersionsResponse)
@@ -52,10 +38,8 @@ func (c *call) apiVersions() {
 		return
 	}
 	c.conn.setSoftware(req.ClientSoftwareName, req.ClientSoftwareVersion)
-	resp.ApiKeys, resp.FinalizedFeaturesEpoch = c.server.offeredVersions(), 0
-	if resp.FinalizedFeatures = c.server.finalizedFeatures(); resp.FinalizedFeatures != nil {
-		resp.FinalizedFeaturesEpoch = 1
-	}
+	resp.ApiKeys, resp.FinalizedFeaturesEpoch = c.server.table.versions(), 1
+	resp.FinalizedFeatures = c.server.finalizedFeatures()
 	if c.version >= 4 { // older clients fail on level 0
 		resp.SupportedFeatures = features
 	}

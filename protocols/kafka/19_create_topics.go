@@ -98,7 +98,7 @@ func (c *call) createTopic(rt *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTo
 		c.meter.Charge(quota.Partitions, float64(wish.partitions))
 		c.server.warnOfFactor(nodes, wish.name, wish.factor)
 		c.server.warnOfMinimum(nodes, wish.name, wish.config[minInSyncName])
-		wish.factor = t.ReplicationFactor() // the factor is not stored during an upgrade
+		wish.factor = t.ReplicationFactor()
 	}
 	spec, _ := wish.spec(c.conn.namespace) // creating the topic has already validated the spec
 	created := spec.Preview()

@@ -5,8 +5,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -97,28 +95,8 @@ func (c *call) toDelete(rt *kmsg.DeleteTopicsRequestTopic, n int) (t *topic.Topi
 	if err == nil && t.Internal {
 		return nil, &readOnlyError{t.Name}
 	}
-	if err == nil {
-		err = c.checkNoReplacement()
-	}
 	if err != nil {
 		return nil, err
 	}
 	return t, nil
-}
-
-const terraformClient = "terraform-provider-kafka"
-
-// checkNoReplacement refuses a deletion that an older node may have caused. Such a node reports
-// fewer replicas while a member is down, and cannot change a factor, so Terraform replaces every
-// topic. A pinned member cannot be distinguished from an older one.
-func (c *call) checkNoReplacement() error {
-	obstacle := upgrade.Obstacle(c.server.opts.Store, revision.ReplicationFactors)
-	if c.clientID != terraformClient || obstacle == "" {
-		return nil
-	}
-	if live := c.server.brokers(c.conn.net); len(live) == len(c.server.replicationOf(live).members) {
-		return nil
-	}
-	return &wishError{codePolicyViolation, "a node is down, and an older release then makes Terraform replace unchanged topics; " +
-		"plan again once all nodes are up, or once " + obstacle}
 }

@@ -66,7 +66,7 @@ func (s *Server) brokerConfigs(nodes *replication) []config {
 	all := []config{
 		{name: "auto.create.topics.enable", value: strconv.FormatBool(s.opts.AutoCreate), kind: kmsg.ConfigTypeBoolean, about: "Whether a topic is made when a client asks for one that does not exist."},
 		number("broker.id", int(s.opts.NodeID), "The broker's number."),
-		number("default.replication.factor", nodes.defaultFactor, "The factor of a topic that requests none. Every broker stores every topic."),
+		number("default.replication.factor", nodes.copies, "The factor of a topic that requests none. Every broker stores every topic."),
 		number("fetch.max.bytes", l.ResponseBytes, "The most bytes of records in the answer to a fetch."),
 		number("message.max.bytes", int(d.MaxMessageBytes), "The largest batch, where a topic does not say."),
 		number(minInSyncName, nodes.majority(), "The copies of the replicated log that a write waits for."),

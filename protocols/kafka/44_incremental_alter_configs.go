@@ -87,7 +87,8 @@ func (c *connection) alterTopic(name string, changes []topic.Change, how alterat
 		return err
 	}
 	if how.validateOnly {
-		return c.server.opts.Topics.ValidateByKafka(t, changes)
+		_, err := c.server.opts.Topics.Validate(t, changes)
+		return err
 	}
 	if err := c.server.opts.Topics.AlterByKafka(c.ctx, t, changes, kept...); err != nil {
 		return err

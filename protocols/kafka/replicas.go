@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -23,7 +22,6 @@ type replication struct {
 	members         []int32
 	holders, inSync []int32 // see Options.Replication
 	copies          int     // number of replicas of the replicated log
-	defaultFactor   int
 }
 
 func (s *Server) replication(conn net.Conn) *replication { return s.replicationOf(s.brokers(conn)) }
@@ -38,15 +36,10 @@ func (s *Server) replicationOf(live []Broker) *replication {
 	}
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
-	r := &replication{members: ids, inSync: ids, copies: len(ids), defaultFactor: len(ids)}
+	r := &replication{members: ids, inSync: ids, copies: len(ids)}
 	if s.opts.Replication != nil {
 		r.copies, r.holders, r.inSync = s.opts.Replication()
 		r.copies = max(min(r.copies, len(ids)), 1)
-	}
-	if s.opts.Store.AllHaveRevision(revision.ReplicationFactors) { // older nodes report all brokers
-		r.defaultFactor = r.copies
-	} else {
-		r.holders = nil
 	}
 	if s.opts.Store.Available() != nil {
 		r.inSync = nil
@@ -58,7 +51,7 @@ func (r *replication) factor(t *topic.Topic) int {
 	if requested := t.ReplicationFactor(); requested > 0 {
 		return min(requested, len(r.members))
 	}
-	return r.defaultFactor
+	return r.copies
 }
 
 // majority returns the number of copies that a write waits for.

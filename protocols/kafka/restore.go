@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/epoch"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -99,11 +98,6 @@ func (s *Server) gapAt(sh logstore.Shard, offset int64) (_ logstore.Range, found
 func (s *Server) reportedEnd(sh logstore.Shard, next int64) int64 {
 	gap, found := s.gapAt(sh, next)
 	if !found {
-		return next
-	}
-	// An older coordinator gives a group the gap's end. sarama would find that beyond this node's end
-	// offset, and reset its position.
-	if s.isClustered() && !s.opts.Store.AllHaveRevision(revision.HiddenGaps) {
 		return next
 	}
 	return gap.From

@@ -77,7 +77,7 @@ func (c *connection) reviewMember(m membership) bool {
 	groups := c.server.opts.Groups
 	names := groups.SubscribedBy(c.namespace, m.group, m.memberID)
 	unreadable, err := c.allowSubscription(names)
-	if err != nil && groups.AdmitsUnreadable() {
+	if err != nil {
 		// The member is about to be removed, and its group must not stay a reader of topics that it may
 		// not read. If this fails, the group stays one until it expires.
 		_ = groups.SetUnreadable(c.namespace, m.group, m.memberID, names)
@@ -94,7 +94,7 @@ func (c *connection) allowSubscription(names []string) (unreadable []string, den
 			unreadable, denied = append(unreadable, name), err
 		}
 	}
-	if len(unreadable) < len(names) && c.server.opts.Groups.AdmitsUnreadable() {
+	if len(unreadable) < len(names) {
 		return unreadable, nil
 	}
 	return nil, denied

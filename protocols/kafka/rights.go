@@ -113,7 +113,7 @@ func (p *produced) checker(now int64) func(index, timestamp int64, rec record.Re
 		}
 		from = publish.Producer{User: who.Name(), Impersonator: who.HasTag(access.TagImpersonator)}
 	}
-	return p.CheckingClaims(opts.Store, from, rules)
+	return p.CheckingClaims(from, rules)
 }
 
 // operationRights holds the permission that each of Kafka's operations needs.

@@ -24,10 +24,6 @@ func transactionAPIs() []api {
 // readCommitted is the isolation level of a consumer that wants only committed records.
 const readCommitted = 1
 
-func (s *Server) servesTransactions() bool {
-	return s.opts.Transactions != nil && s.opts.Transactions.IsServed()
-}
-
 // withCoordinator calls f, unless this server has no coordinator.
 func (c *call) withCoordinator(f func(context.Context, *transaction.Coordinator) error) error {
 	if c.server.opts.Transactions == nil {

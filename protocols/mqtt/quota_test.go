@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
@@ -92,19 +91,5 @@ func TestOfflineSessionIsFoldedIntoItsHeader(t *testing.T) {
 		c.drop()
 		time.Sleep(61 * time.Minute)
 		b.expectNoKeys()
-	})
-}
-
-func TestNothingIsFoldedBesideAnOlderNode(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t)
-		b := c.nodes[0]
-		c.order.HasOlder.Store(true)
-		b.connect("a", persistent).subscribe("t", 1).drop()
-		equal(t, "keys during the upgrade", len(b.keys("s/")), 3)
-		c.order.HasOlder.Store(false)
-		b.connect("a", persistent).drop()
-		equal(t, "keys after the upgrade", len(b.keys("s/")), 1)
 	})
 }

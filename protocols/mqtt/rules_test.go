@@ -5,10 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
-	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 	"github.com/polylog-broker/polylog/viewlayer/session"
 )
@@ -71,27 +68,6 @@ func TestSessionsLoseNothingWhenRulesChange(t *testing.T) {
 		}
 		equal(t, "skipped", b.sessions.Figures().Skipped, 0)
 		equal(t, "keys", b.recordKeys(), "all: d1/telemetry; d1: d1/telemetry d1/telemetry; telemetry: d1")
-	})
-}
-
-func TestRulesWaitForTheUpgradeAndThenReachConnectedClients(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		order := logtest.New()
-		order.HasOlder.Store(true)
-		inCluster := func(s *setup) {
-			s.order, s.view.Epoch, s.view.Dead = order, 1, func(string, uint64) bool { return false }
-		}
-		a, b := newBroker(t, inCluster, withRules(telemetry)), newBroker(t, inCluster, withRules(telemetry))
-		own, member := b.connect("own").subscribe("d1/#", 0), b.connect("member").subscribe("$share/g/d1/#", 0)
-		a.publish(msg("d1/telemetry=1", 1), msg("telemetry=x", 1))
-		equal(t, "log", fmt.Sprint(a.logged), "[mqtt.rules take effect once all members of the cluster have joined and are upgraded]")
-		order.HasOlder.Store(false)
-		time.Sleep(time.Second)
-		a.publish(msg("d1/telemetry=2", 1))
-		own.expect("d1/telemetry=1", "d1/telemetry=2")
-		member.expect("d1/telemetry=1", "d1/telemetry=2")
-		equal(t, "keys", b.recordKeys(), "d1: d1/telemetry; telemetry: telemetry d1")
 	})
 }
 

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/internal/errtype"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/feed"
@@ -21,7 +20,7 @@ var copyingTypes = []exchange.Type{exchange.Topic, exchange.Fanout, exchange.Dir
 // mayShare reports whether a feed would give a subscriber the same messages as its own queue d.
 func (c *connection) mayShare(req *request, d queue.Declaration) bool {
 	o := &c.s.o
-	if req.mode != ackAuto || d.Durable || !d.AutoDelete || !d.Arguments.IsEmpty() || !req.arguments.IsEmpty() || !o.Store.AllHaveRevision(revision.Feeds) {
+	if req.mode != ackAuto || d.Durable || !d.AutoDelete || !d.Arguments.IsEmpty() || !req.arguments.IsEmpty() {
 		return false
 	}
 	x, err := o.Router.Exchange(c.vhost, req.from.exchange)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -232,7 +231,7 @@ func (t *Table) AddACLs(ctx context.Context, by string, acls []ACL) error {
 				return &NotFoundError{"vhost", a.Vhost}
 			}
 			if key := a.key(); e.rows.byKey[key] == nil && e.values[key] == nil {
-				e.put(key, aclRow{ACL: a, Exact: t.opts.Store.AllHaveRevision(revision.ExactRights)})
+				e.put(key, aclRow{ACL: a, Exact: true})
 				e.say("acl.create", a.Vhost, a.Principal, "added the ACL: %v", a)
 			}
 		}

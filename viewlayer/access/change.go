@@ -11,8 +11,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/audit"
 )
 
@@ -52,9 +50,6 @@ func (t *Table) change(ctx context.Context, by string, plan func(*edit) error) e
 			}
 			caughtUp = true
 			continue
-		}
-		if err := upgrade.Check(t.opts.Store, revision.StoredAccess, ErrNotUpgraded); err != nil {
-			return err
 		}
 		_, err = t.opts.Store.Commit(ctx, e.txn(version))
 		for _, event := range e.events {

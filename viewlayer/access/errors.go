@@ -3,8 +3,6 @@ package access
 import (
 	"errors"
 	"fmt"
-
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 var (
@@ -14,8 +12,6 @@ var (
 	ErrUndecided = errors.New("the credentials cannot be checked now")
 	// ErrExpired means that the token with which a principal logged in has expired.
 	ErrExpired = errors.New("the token has expired")
-	// ErrNotUpgraded refuses a change that an older member of the cluster would not enforce.
-	ErrNotUpgraded = errors.New("users, vhosts and permissions can be changed once " + upgrade.Members)
 )
 
 // RefusedError means that a principal lacks a right. Its text begins as RabbitMQ's does.

@@ -10,8 +10,6 @@ import (
 	"unicode"
 
 	"github.com/polylog-broker/polylog/internal/extauth"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 // An external user has its plain name, so ACLs for that name apply. Its permissions come from its
@@ -49,10 +47,6 @@ func (t *Table) AllowExternal(name string) (err error) {
 			err = errLocalName
 		}
 	})
-	// An older node would take the stored identity of a session or link for a local user's.
-	if obstacle := upgrade.Obstacle(t.opts.Store, revision.ExternalUsers); err == nil && obstacle != "" {
-		return fmt.Errorf("%w: external users can log in once %s", ErrUndecided, obstacle)
-	}
 	return err
 }
 

@@ -8,9 +8,6 @@ import (
 	"sync"
 
 	"github.com/polylog-broker/polylog/internal/errtype"
-	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/internal/expression"
 )
 
@@ -66,21 +63,6 @@ func invalidPattern(pattern string, err error) error {
 		return errtype.Unsupported(refusal)
 	}
 	return refusal
-}
-
-// CheckPatternsAreRead refuses an expression that an older member of the cluster would misread.
-// The error is an *InvalidError.
-func CheckPatternsAreRead(store *logstore.Store, patterns ...string) error {
-	obstacle := upgrade.Obstacle(store, revision.Expressions)
-	if obstacle == "" {
-		return nil
-	}
-	for _, pattern := range patterns {
-		if _, isRewritten, _ := expression.PCRE(pattern); isRewritten {
-			return invalid("the syntax of %s can be used once %s", quote(pattern), obstacle)
-		}
-	}
-	return nil
 }
 
 // CompileFilter is regexp.Compile for an expression of a client. It bounds the compiled size.

@@ -166,9 +166,6 @@ func (t *Table) SetPermission(ctx context.Context, by string, p Permission) (cre
 	if err := p.Check(); err != nil {
 		return false, err
 	}
-	if err := CheckPatternsAreRead(t.opts.Store, p.Configure, p.Write, p.Read); err != nil {
-		return false, err
-	}
 	err = t.change(ctx, by, func(e *edit) (err error) {
 		created, err = e.setPermission(p)
 		return err

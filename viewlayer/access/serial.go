@@ -2,7 +2,6 @@ package access
 
 import (
 	"github.com/polylog-broker/polylog/internal/extauth"
-	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // A name can be given again after its user was deleted. The former user's MQTT sessions and open
@@ -10,13 +9,10 @@ import (
 
 // serialOf returns the serial of a user that the change stores. A new user has no old row.
 func (e *edit) serialOf(old *User) uint64 {
-	switch {
-	case old != nil:
+	if old != nil {
 		return old.Serial
-	case e.t.opts.Store.AllHaveRevision(revision.ExactRights):
-		return parseVersion(e.rows.version) + 1
 	}
-	return 0
+	return parseVersion(e.rows.version) + 1
 }
 
 // userOf returns the user who has an identity's name now. It reports false for anonymous clients,

@@ -166,14 +166,6 @@ func TestATokensExpiryIsTold(t *testing.T) {
 	})
 }
 
-func TestNothingIsWrittenThatAnOlderNodeWouldIgnore(t *testing.T) {
-	t.Parallel()
-	f := openFixture(t, logstore.Options{FS: vfs.NewMem(), Downgradable: true})
-	if _, err := f.SetVhost(t.Context(), "admin", Vhost{Name: "new"}); !errors.Is(err, ErrNotUpgraded) {
-		t.Errorf("got %v", err)
-	}
-}
-
 func TestAnUnreadableRowAdmitsOnlyTheSettingsFile(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)

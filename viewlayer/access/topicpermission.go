@@ -77,9 +77,6 @@ func (t *Table) SetTopicPermission(ctx context.Context, by string, p TopicPermis
 	if err := p.Check(); err != nil {
 		return false, err
 	}
-	if err := CheckPatternsAreRead(t.opts.Store, example(p.Write), example(p.Read)); err != nil {
-		return false, err
-	}
 	err = t.change(ctx, by, func(e *edit) error {
 		if err := e.checkHolder(p.holder()); err != nil {
 			return err

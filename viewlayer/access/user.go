@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // Limits of a user's row.
@@ -252,7 +251,7 @@ func (t *Table) SetVerifiers(ctx context.Context, by, name string, verifiers map
 
 // CanAddVerifiers reports whether AddVerifiers would store something for a user that User returned.
 func (t *Table) CanAddVerifiers(u User) bool {
-	return u.raw != nil && u.Hash != "" && len(u.Verifiers) == 0 && t.opts.Store.AllHaveRevision(revision.StoredAccess)
+	return u.raw != nil && u.Hash != "" && len(u.Verifiers) == 0
 }
 
 // AddVerifiers stores the verifiers that a login has derived from the user's password, on the

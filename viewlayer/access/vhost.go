@@ -9,8 +9,6 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 const descriptionMax = 4096
@@ -101,9 +99,6 @@ func (t *Table) SetVhost(ctx context.Context, by string, v Vhost) (created bool,
 		if found && bytes.Equal(encode(old), encode(v)) {
 			return nil
 		}
-		if v.Protected && !old.Protected && !t.CanProtect() {
-			return t.cannotProtect()
-		}
 		e.put(vhostPrefix+v.Name, v)
 		if found {
 			e.say("vhost.configure", v.Name, v.Name, "changed the vhost %s", quote(v.Name))
@@ -121,13 +116,6 @@ func (t *Table) SetVhost(ctx context.Context, by string, v Vhost) (created bool,
 // ErrProtected refuses to delete a protected vhost.
 var ErrProtected = errors.New("protected from deletion")
 
-func (t *Table) cannotProtect() error {
-	return invalid("a vhost can be protected once %s", upgrade.Obstacle(t.opts.Store, revision.ProtectedVhosts))
-}
-
-// CanProtect reports whether every member of the cluster would refuse to delete a protected vhost.
-func (t *Table) CanProtect() bool { return t.opts.Store.AllHaveRevision(revision.ProtectedVhosts) }
-
 // ProtectVhost protects a vhost from deletion, or ends its protection.
 func (t *Table) ProtectVhost(ctx context.Context, by, name string, protected bool) error {
 	return t.change(ctx, by, func(e *edit) error {
@@ -137,8 +125,6 @@ func (t *Table) ProtectVhost(ctx context.Context, by, name string, protected boo
 			return &NotFoundError{"vhost", name}
 		case v.Protected == protected:
 			return nil
-		case protected && !t.CanProtect():
-			return t.cannotProtect()
 		}
 		v.Protected = protected
 		e.put(vhostPrefix+name, v)

@@ -3,7 +3,6 @@ package access
 import (
 	"context"
 
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -79,7 +78,7 @@ func (t *Table) addOwnACL(ctx context.Context, by string, a ACL, action string) 
 			return err
 		}
 		if created = e.rows.byKey[a.key()] == nil; created {
-			e.put(a.key(), aclRow{ACL: a, Exact: t.opts.Store.AllHaveRevision(revision.ExactRights), OfUser: true})
+			e.put(a.key(), aclRow{ACL: a, Exact: true, OfUser: true})
 			e.say("permission.set", a.Vhost, a.Principal, "allowed %s to %s in vhost %s", quote(a.Principal), action, quote(a.Vhost))
 		}
 		return nil

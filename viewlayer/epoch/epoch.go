@@ -22,7 +22,6 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -59,7 +58,7 @@ func Open(ctx context.Context, store *logstore.Store, topics *topic.Catalog, uns
 		return nil, err
 	}
 	_, crashed := store.Get(unsyncedKey)
-	if store.IsFollowing() || !store.AllHaveRevision(revision.LeaderEpochs) || !crashed && !unsynced {
+	if store.IsFollowing() || !crashed && !unsynced {
 		return e, nil
 	}
 	ops := []logstore.Op{logstore.Remove(unsyncedKey)}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -55,10 +54,8 @@ func NoteRestore(ctx context.Context, topics *topic.Catalog, now time.Time) erro
 		return err
 	}
 	value := binary.AppendUvarint([]byte{valueVersion}, uint64(afterRestore(e.current, now)))
-	ops := []logstore.Op{logstore.Put(currentKey, value), logstore.Put(restoredKey, value)}
-	if e.store.AllHaveRevision(revision.OffsetGaps) {
-		ops = append(ops, logstore.Put(backupKey, binary.AppendUvarint([]byte{valueVersion}, uint64(e.current))))
-	}
+	backup := binary.AppendUvarint([]byte{valueVersion}, uint64(e.current))
+	ops := []logstore.Op{logstore.Put(currentKey, value), logstore.Put(restoredKey, value), logstore.Put(backupKey, backup)}
 	_, err = e.store.Commit(ctx, logstore.Txn{Do: ops})
 	return err
 }

@@ -7,8 +7,6 @@ import (
 
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/audit"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -106,9 +104,6 @@ func (r *Router) admitBinding(t Type, b *Binding) ([]byte, error) {
 	c, err := t.condition(b)
 	if err != nil {
 		return nil, err
-	}
-	if obstacle := upgrade.Obstacle(r.store, revision.Selectors); c != nil && obstacle != "" {
-		return nil, &ArgumentError{"use of a selector or of noLocal", "they are supported once " + obstacle}
 	}
 	raw, err := encodeBinding(t, b, c != nil)
 	if err != nil {

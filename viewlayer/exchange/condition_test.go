@@ -8,7 +8,6 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
-	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -158,21 +157,6 @@ func TestBindingsFromBeforeSelectorsKeepTheirMeaning(t *testing.T) {
 		s.expect("q", "amq.topic", "k", "n", 2)
 		s.must(s.Unbind(t.Context(), b))
 		s.expect("", "amq.topic", "k", "n", 1)
-	}
-}
-
-func TestSelectorsWaitForTheirRevision(t *testing.T) {
-	t.Parallel()
-	s := &stand{t: t}
-	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), Downgradable: true})
-	s.must(err)
-	defer store.Close()
-	s.Router, err = Open(t.Context(), Options{Topics: s.catalog(store), NewID: s.nextID})
-	s.must(err)
-	s.queue("q")
-	err = s.Bind(t.Context(), Binding{Namespace: "/", Source: "amq.topic", Destination: "q", Arguments: fields(ArgSelector, "n = 1")})
-	if err == nil || !strings.Contains(err.Error(), "once storage.downgradable is off") || s.stored(bindingPrefix) > 0 {
-		t.Errorf("binding gives %v", err)
 	}
 }
 

@@ -8,10 +8,9 @@ import (
 
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/audit"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
+	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -115,17 +114,9 @@ func (r *Router) RequireDeleted(ctx context.Context, namespace, name string) (lo
 
 func isUnknown(err error) bool { return errtype.Is[*UnknownError](err) }
 
-// laterTypes maps exchange types to the revision that they require.
-var laterTypes = map[Type]int{FederationUpstream: revision.FederationUpstream, LocalRandom: revision.LocalRandom}
-
 func (r *Router) create(ctx context.Context, d *Declaration) error {
-	if needed, isLater := laterTypes[d.namedType()]; isLater {
-		if obstacle := upgrade.Obstacle(r.store, needed); obstacle != "" {
-			return &ArgumentError{"exchange type '" + string(d.namedType()) + "'", "it is supported once " + obstacle}
-		}
-	}
 	if d.Type == Delayed {
-		if _, err := CreateDelayInbox(ctx, r.store); err != nil {
+		if _, err := publish.CreateInbox(ctx, r.store); err != nil {
 			return err
 		}
 	}

@@ -2,7 +2,6 @@ package exchange
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,7 +9,6 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -53,16 +51,6 @@ func (d *Declaration) checkDelayedType() error {
 // DelayInbox returns the shard that takes new delayed messages, if it exists.
 func (r *Router) DelayInbox() (inbox logstore.Shard, exists bool) { return publish.FindInbox(r.store) }
 
-// CreateDelayInbox returns the inbox, which it creates if needed. The error is the store's, or an
-// *ArgumentError while an older node could lead the cluster and would release nothing.
-func CreateDelayInbox(ctx context.Context, s *logstore.Store) (logstore.Shard, error) {
-	inbox, err := publish.CreateInbox(ctx, s)
-	if errors.Is(err, publish.ErrNotUpgraded) {
-		return 0, &ArgumentError{"use of delayed messages", "they are supported once " + upgrade.Members}
-	}
-	return inbox, err
-}
-
 // attachInbox gives a delayed exchange its placeholder topic.
 func (x *exchange) attachInbox(s *logstore.Store) error {
 	inbox, exists := publish.FindInbox(s)
@@ -76,7 +64,7 @@ func (x *exchange) attachInbox(s *logstore.Store) error {
 }
 
 // holdBack makes the inbox the only destination of a message with a due time. The publisher has
-// called CreateDelayInbox.
+// called publish.CreateInbox.
 func (r *Router) holdBack(namespace string, to *Route) error {
 	inbox, exists := r.DelayInbox()
 	if !exists {

@@ -11,8 +11,6 @@ import (
 
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/internal/cutover"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -58,9 +56,6 @@ type Paired struct {
 // option, a missing permission or an exceeded quota is detected before anything changes.
 func (r *Router) Pair(ctx context.Context, request PairRequest) (done Paired, err error) {
 	err = r.update(ctx, func() error {
-		if obstacle := upgrade.Obstacle(r.store, revision.Pairings); obstacle != "" {
-			return &PairingError{request.Exchange, "can be paired once " + obstacle}
-		}
 		plan, err := r.planFirst(ctx, request)
 		if err == nil && !request.DryRun {
 			plan, err = plan.apply(ctx, &request)
@@ -259,10 +254,7 @@ func (r *Router) disconnect(ctx context.Context, p *pairing, topics []*topic.Top
 				return err
 			}
 		}
-		ops := r.removePaired(p, t.Name, t.ID)
-		if r.store.AllHaveRevision(revision.RecentPublishes) {
-			ops = append(ops, r.markUnpaired(p, t))
-		}
+		ops := append(r.removePaired(p, t.Name, t.ID), r.markUnpaired(p, t))
 		return r.commit(ctx, logstore.Txn{Do: ops, MakesRoom: true})
 	})
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -100,9 +99,7 @@ func (r *Router) deletingExchange(txn *logstore.Txn, x *exchange) {
 	}
 	stamp, _ := r.usage(x)
 	p := *old
-	// An older release would leave the mark in place when it deletes an exchange that has queues.
-	p.Retired = r.store.AllHaveRevision(revision.RetiredExchanges) &&
-		!slices.ContainsFunc(r.BindingsFrom(x.Namespace, x.Name), func(b Binding) bool { return r.leadsToQueues(&b) })
+	p.Retired = !slices.ContainsFunc(r.BindingsFrom(x.Namespace, x.Name), func(b Binding) bool { return r.leadsToQueues(&b) })
 	raw, _ := json.Marshal(&p) // these types cannot fail
 	txn.If = append(txn.If, logstore.KeyIs(p.key(), old.raw))
 	if p.Retired {

@@ -6,8 +6,6 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/internal/errtype"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/eventtopic"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -89,9 +87,6 @@ func (p *pairPlan) checkWildcards() error {
 	}
 	if p.TopicPer != perKey || p.Type != Topic {
 		return &ArgumentError{"wildcards", "it requires a topic exchange and -topic-per key"}
-	}
-	if obstacle := upgrade.Obstacle(p.r.store, revision.WildcardTopics); obstacle != "" {
-		return &PairingError{p.Exchange, "can be paired with -wildcards once " + obstacle}
 	}
 	if len(p.Wildcards) > eventtopic.WildcardsMax {
 		return p.refuse("at most %d of its wildcards can have topics; %s", eventtopic.WildcardsMax, p.withoutPairing())

@@ -9,8 +9,6 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/racetest"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -134,21 +132,6 @@ func TestRefusedPairingChangesNothing(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), want) || s.stored("") != keys {
 			t.Errorf("%+v gives %v and adds %d keys, want %q", p, err, s.stored("")-keys, want)
 		}
-	}
-}
-
-func TestPairingWaitsForItsRevision(t *testing.T) {
-	t.Parallel()
-	s := &stand{t: t}
-	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), PinnedRevision: revision.Pairings - 1})
-	s.must(err)
-	defer store.Close()
-	s.Router, err = Open(t.Context(), Options{Topics: s.catalog(store), NewID: s.nextID})
-	s.must(err)
-	_, err = s.Pair(t.Context(), PairRequest{Pairing: Pairing{Exchange: "amq.topic", TopicPer: perKey}, Namespace: "/"})
-	s.add(kafkaSpec("plain"))
-	if err == nil || s.stored(routingPrefix) > 0 || s.topics.CheckUpgraded(configOf("route.warn=false")) == nil {
-		t.Errorf("a pinned log gives %v", err)
 	}
 }
 
@@ -408,20 +391,6 @@ func TestPairingSkipsConflictsAndCoversWildcards(t *testing.T) {
 		}
 	}
 	s.expectProblems()
-}
-
-func TestPairingRetiresNoExchangeBeforeItsRevision(t *testing.T) {
-	t.Parallel()
-	s := &stand{t: t}
-	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), PinnedRevision: revision.RetiredExchanges - 1})
-	s.must(err)
-	defer store.Close()
-	s.Router, err = Open(t.Context(), Options{Topics: s.catalog(store), NewID: s.nextID})
-	s.must(err)
-	s.declare("results", Fanout)
-	s.pair(Pairing{Exchange: "results", TopicPer: perExchange})
-	s.must(s.Delete(t.Context(), "/", "results", false))
-	s.expectProblems("Kafka producers are refused")
 }
 
 func TestAnUnpairedTopicRemembersWhetherItsExchangeHadKeyRules(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -79,7 +78,7 @@ func (r *Router) pairingFor(all *pairingSet, s *topic.Spec) *pairing {
 // pairNew changes the spec only if it reports true.
 func (r *Router) pairNew(p *pairing, s *topic.Spec, own map[string]string, id topic.ID) bool {
 	config, err := topic.ParseConfig(p.configFor(s.Name, own))
-	if err != nil || !r.store.AllHaveRevision(revision.Pairings) || r.topics.CheckUpgraded(config) != nil {
+	if err != nil || r.topics.CheckUpgraded(config) != nil {
 		return false
 	}
 	paired := *s

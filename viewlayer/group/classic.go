@@ -44,7 +44,7 @@ type JoinRequest struct {
 	KnowsSkip        bool       // the client supports KIP-814: a returning static leader can be told to skip the assignment
 	Reason           string     // for the log
 	// Unreadable are the Kafka names of the subscribed topics that the member may not read. Queues do
-	// not keep messages for it there. The list must be empty unless AdmitsUnreadable.
+	// not keep messages for it there.
 	Unreadable []string
 }
 

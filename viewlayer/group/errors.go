@@ -1,11 +1,9 @@
 package group
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 )
 
@@ -148,9 +146,6 @@ func (e *UnavailableError) Unwrap() error { return e.Err }
 
 // CorruptValueError means that a key has a value that this program did not write.
 type CorruptValueError = stored.CorruptValueError
-
-// ErrNotUpgraded means that a node of the cluster could not read a managed group.
-var ErrNotUpgraded = errors.New("the new group protocols are supported once " + upgrade.Members)
 
 // HeartbeatError means that a heartbeat breaks the rules of the protocol.
 type HeartbeatError struct{ What string }

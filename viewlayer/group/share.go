@@ -71,9 +71,6 @@ func (c *Coordinator) ShareBeginning(ctx context.Context, group string, t *topic
 // it does not exist. The error may be a *NonEmptyGroupError or a *TypeError. After a conflict it
 // calls change again.
 func (c *Coordinator) ChangeShareGroup(ctx context.Context, namespace, group string, change func() (logstore.Txn, error)) error {
-	if err := c.checkManaged(); err != nil {
-		return err
-	}
 	n := groupName{namespace, group}
 	return c.commitOnce(ctx, n, func() (txn logstore.Txn, err error) {
 		h, unchanged, err := c.storedHead(n)

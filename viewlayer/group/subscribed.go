@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // EachSubscribed calls f with the Kafka name of each topic in the metadata of a member. Only the
@@ -13,12 +12,6 @@ func EachSubscribed(protocolType string, metadata []byte, f func(topic string)) 
 	if protocolType == consumerType || protocolType == shareType {
 		subscribedTopics(metadata, func(name []byte) { f(string(name)) })
 	}
-}
-
-// AdmitsUnreadable reports whether a member may subscribe to topics that it may not read. In a
-// cluster that needs all nodes to be upgraded.
-func (c *Coordinator) AdmitsUnreadable() bool {
-	return c.opts.Store.AllHaveRevision(revision.UnreadableTopics)
 }
 
 // mayReadName reports whether the member was allowed to read a topic that it subscribes to.

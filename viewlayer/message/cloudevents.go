@@ -48,7 +48,7 @@ func (e *event) note(name []byte) {
 // appendKafkaAttribute adds a header under Kafka's name if an entry is an attribute of a
 // CloudEvent, and reports whether it did.
 func (c *Converter) appendKafkaAttribute(name, text []byte) bool {
-	if !c.CloudEvents || c.event.prefix == "" || c.event.forKafka || text == nil {
+	if c.event.prefix == "" || c.event.forKafka || text == nil {
 		return false
 	}
 	attribute := attributeOf(name, c.event.prefix)

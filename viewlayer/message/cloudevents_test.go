@@ -63,14 +63,12 @@ func TestCloudEventFromAMQPGetsKafkasNamesAndComesHomeUnchanged(t *testing.T) {
 	t.Parallel()
 	for _, k := range []struct {
 		names, want string
-		off         bool
 	}{
 		{names: "ce-id a ce-specversion", want: "ce-id ce_id a ce-specversion ce_specversion"},
 		{names: "cloudEvents_specversion ce-id", want: "cloudEvents_specversion ce_specversion ce-id"},
 		{names: "cloudEvents:specversion", want: "cloudEvents:specversion ce_specversion"},
 		{names: "ce-specversion ce_specversion", want: "ce-specversion ce_specversion"},
 		{names: "ce-id", want: "ce-id"},
-		{names: "ce-specversion", want: "ce-specversion", off: true},
 	} {
 		var fields []mappingcases.Field
 		for name := range strings.FieldsSeq(k.names) {
@@ -80,7 +78,7 @@ func TestCloudEventFromAMQPGetsKafkasNamesAndComesHomeUnchanged(t *testing.T) {
 			Flags:   message.FlagContentType | message.FlagHeaders | message.FlagPriority,
 			Headers: mappingcases.Table(fields...), ContentType: []byte("1"), Priority: 3,
 		}})
-		c := message.Converter{TextHeaders: true, CloudEvents: !k.off}
+		c := message.Converter{TextHeaders: true}
 		rec, ts := publish(t, &c, p, 1)
 		var names []string
 		for _, h := range headersOf(rec)[1:] {

@@ -58,8 +58,7 @@ func setMark(value []byte, one byte) bool {
 type Screen struct {
 	User         string
 	Impersonator bool // the producer may send every user-id
-	// Marks marks the envelopes that would have an effect. With MarksAll, the others are marked too.
-	Marks, MarksAll bool
+	MarksAll     bool // the envelopes that would have no effect are marked too
 }
 
 // Pass marks a record's envelope in the record's own memory. It reports whether that has changed
@@ -71,7 +70,7 @@ func (s *Screen) Pass(rec *record.Record) (marked, otherUser bool) {
 		return false, false
 	}
 	if string(it.Header().Key) == MovedHeader {
-		if _, _, ok := parseMoved(it.Header()); ok && s.Marks {
+		if _, _, ok := parseMoved(it.Header()); ok {
 			marked = setMark(it.Header().Value, movedOne)
 		}
 		it.Next()
@@ -81,12 +80,12 @@ func (s *Screen) Pass(rec *record.Record) (marked, otherUser bool) {
 		flags := peekFlags(h.Value)
 		otherUser = flags&FlagUserID != 0 && !s.Impersonator && !isUser(h.Value, s.User)
 		// Without the mark, a key would be mistaken for one that the record.key setting has chosen.
-		if s.Marks && (s.MarksAll || rec.Key != nil || reservedDecides(h.Value, flags, &it)) && isUnmarkedReserved(h.Value) {
+		if (s.MarksAll || rec.Key != nil || reservedDecides(h.Value, flags, &it)) && isUnmarkedReserved(h.Value) {
 			marked = setMark(h.Value, reservedOne)
 		}
 	case MQTTHeader:
 		e, ok := parseMQTT(h.Value)
-		if ok && s.Marks && (s.MarksAll || e.retain || e.publisher != 0 || e.routed != 0 || ttlAmong(it) != nil) {
+		if ok && (s.MarksAll || e.retain || e.publisher != 0 || e.routed != 0 || ttlAmong(it) != nil) {
 			marked = setMark(h.Value, mqttOne) || marked
 		}
 	}

@@ -15,7 +15,7 @@ import (
 
 // marks passes a record through a Screen, and reports whether that has changed it.
 func marks(rec record.Record, all bool) bool {
-	marked, _ := (&message.Screen{Marks: true, MarksAll: all}).Pass(&rec)
+	marked, _ := (&message.Screen{MarksAll: all}).Pass(&rec)
 	return marked
 }
 

@@ -33,20 +33,18 @@ func TestACorrelationIDOfAMQPComesBackUnchangedAndKafkaGetsItsBytes(t *testing.T
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, allUpgraded := range []bool{false, true} {
-			rec, _ := publish(t, &message.Converter{TextHeaders: true, BinaryIDs: allUpgraded}, &message.Published{Properties: properties}, 0)
-			want := plain
-			if plain == "" || !allUpgraded {
-				want = id
-			}
-			headers := rec.Headers()
-			headers.Next()
-			if headers.Next(); string(headers.Header().Value) != want {
-				t.Errorf("%q is stored as %q, want %q", id, headers.Header().Value, want)
-			}
-			if a, b := correlationOf(t, rec, false), correlationOf(t, rec, true); a != id || b != id {
-				t.Errorf("%q comes back as %q, and in an exclusive queue as %q", id, a, b)
-			}
+		rec, _ := publish(t, &message.Converter{TextHeaders: true}, &message.Published{Properties: properties}, 0)
+		want := plain
+		if plain == "" {
+			want = id
+		}
+		headers := rec.Headers()
+		headers.Next()
+		if headers.Next(); string(headers.Header().Value) != want {
+			t.Errorf("%q is stored as %q, want %q", id, headers.Header().Value, want)
+		}
+		if a, b := correlationOf(t, rec, false), correlationOf(t, rec, true); a != id || b != id {
+			t.Errorf("%q comes back as %q, and in an exclusive queue as %q", id, a, b)
 		}
 	}
 }
@@ -67,7 +65,7 @@ func TestOnlyACallerGetsACorrelationIDThatIsNoText(t *testing.T) {
 	} {
 		p := published10(t, encoded10(t, &amqp.Message{Properties: &amqp.MessageProperties{CorrelationID: []byte(c.id), ReplyTo: c.replyTo}}))
 		p.Exchange = []byte(c.exchange)
-		rec, _ := publish(t, &message.Converter{TextHeaders: true, BinaryIDs: true}, p, 0)
+		rec, _ := publish(t, &message.Converter{TextHeaders: true}, p, 0)
 		if got := correlationOf(t, rec, c.exclusive); got != c.want {
 			t.Errorf("%+v: 0-9-1 gets %q", c, got)
 		}

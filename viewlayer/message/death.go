@@ -30,8 +30,6 @@ type Death struct {
 	Time       int64 // Unix ms
 	Exchange   []byte
 	RoutingKey []byte // nil: the message keeps its routing key and those of CC and BCC
-	// KeepsCC keeps the CC header despite a RoutingKey. Every node must know IgnoreCC for that.
-	KeepsCC bool
 	// Annotations are headers that the rejecting consumer adds or replaces. Only names that begin with
 	// "x-" are used, except those that hold the dead-letter history.
 	Annotations Table
@@ -100,7 +98,7 @@ func (w *LetterWriter) writeHeaders(d *Death) {
 	for it := w.properties.Headers.Fields(); it.Next(); {
 		switch f := it.Field(); {
 		case string(f.Name) == HeaderDeath, lastDeath.has(f.Name), !diedBefore && firstDeath.has(f.Name):
-		case string(f.Name) == "CC" && d.RoutingKey != nil && !d.KeepsCC, d.annotates(f.Name):
+		case d.annotates(f.Name):
 		default:
 			w.headers.Value(string(f.Name), f.Value)
 		}

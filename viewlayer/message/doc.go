@@ -24,13 +24,11 @@
 //
 // # Reasons and limits
 //
-//   - The broker writes version 2 of the reserved headers once all nodes support storage format
-//     revision 2. Wills and retained messages always use version 1, because Kafka clients never see
-//     them.
+//   - The broker writes version 2 of the reserved headers. Wills and retained messages use version 1,
+//     because Kafka clients never see them.
 //   - The CloudEvents headers for Kafka consumers must be stored in the record, because Fetch sends
 //     stored batches unchanged. _amqp marks these extra headers, so that the broker can hide them
-//     from AMQP consumers. Older nodes do not know the mark, so the headers are added only from
-//     storage format revision 4.
+//     from AMQP consumers.
 //   - With route.exchange, the producer's sequence number is checked before routing, so a retried
 //     batch is acknowledged even if the exchange has since been deleted. A missing exchange is not
 //     reported as UNKNOWN_TOPIC_OR_PARTITION, because clients would retry until their timeout.

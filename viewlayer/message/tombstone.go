@@ -4,7 +4,7 @@ package message
 // HeaderTombstone. When the broker stores that message again, the value is null again, and only
 // with that header does a ReservedHeader match a null value. AMQP clients cannot write tombstones.
 
-// IsTombstone reports whether the message's record has a null value; see Converter.Tombstones.
+// IsTombstone reports whether the message's record has a null value.
 func (m *Published) IsTombstone() bool {
 	if !m.Tombstone || len(m.Body) > 0 {
 		return false

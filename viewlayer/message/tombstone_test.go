@@ -10,16 +10,16 @@ import (
 func TestOnlyATombstoneIsStoredAgainWithANullValue(t *testing.T) {
 	t.Parallel()
 	for _, k := range []struct {
-		value          []byte
-		upgraded, null bool
-	}{{nil, true, true}, {nil, false, false}, {[]byte{}, true, false}} {
+		value []byte
+		null  bool
+	}{{nil, true}, {[]byte{}, false}} {
 		rec, ts := produce(t, mappingcases.Record{Key: []byte("ann"), Value: k.value, Time: mappingcases.Time})
 		store := func(step string, p message.Published, err error) {
 			t.Helper()
 			if err != nil {
 				t.Fatal(err)
 			}
-			rec, ts = publish(t, &message.Converter{TextHeaders: true, Tombstones: k.upgraded}, &p, 1)
+			rec, ts = publish(t, &message.Converter{TextHeaders: true}, &p, 1)
 			if (rec.Value == nil) != k.null || string(rec.Key) != "ann" || message.IsFromKafka(rec) {
 				t.Fatalf("%+v, %s: %q has the value %#v", k, step, spelled(rec), rec.Value)
 			}
@@ -35,7 +35,7 @@ func TestOnlyATombstoneIsStoredAgainWithANullValue(t *testing.T) {
 		store("redriven", revived, nil)
 
 		forwarded := message.Published{Properties: d.Properties} // by a client
-		if rec, _ := publish(t, &message.Converter{Tombstones: true}, &forwarded, 1); rec.Value == nil {
+		if rec, _ := publish(t, new(message.Converter), &forwarded, 1); rec.Value == nil {
 			t.Errorf("%+v: a client of AMQP has written a tombstone", k)
 		}
 	}

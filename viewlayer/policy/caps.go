@@ -32,7 +32,7 @@ func (t *Table) checkCap(p *Policy) error {
 			return invalid("'%s' must be a positive whole number", f.Name)
 		}
 	}
-	return t.checkQuotasAreServed("a retention cap")
+	return nil
 }
 
 // capsTopics reports whether the policy also applies to the topics that Kafka or MQTT made.

@@ -7,8 +7,6 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
 )
 
@@ -77,14 +75,6 @@ func (t *Table) Enforce(q *vhostquota.Quotas) {
 	}
 }
 
-// checkQuotasAreServed refuses a limit or policy key that an older node would ignore.
-func (t *Table) checkQuotasAreServed(name string) error {
-	if obstacle := upgrade.Obstacle(t.store, revision.VhostQuotas); obstacle != "" {
-		return invalid("%s can be set once %s", name, obstacle)
-	}
-	return nil
-}
-
 func (t *Table) limitAt(key string) (most int64, isSet bool) {
 	raw, isSet := t.store.Get(key)
 	if !isSet {
@@ -106,15 +96,10 @@ func (t *Table) Limits(h Holder) map[string]int64 {
 }
 
 // SetLimit stores a limit, durably. Objects that already exceed it stay. The error is an
-// *InvalidError, ErrNotUpgraded or the store's.
+// *InvalidError or the store's.
 func (t *Table) SetLimit(ctx context.Context, h Holder, name string, most int64) error {
 	if err := h.CheckLimit(name); err != nil {
 		return err
-	}
-	if slices.Contains(vhostquota.LimitNames(), name) {
-		if err := t.checkQuotasAreServed(name); err != nil {
-			return err
-		}
 	}
 	return t.put(ctx, h.prefix()+name, strconv.AppendInt(nil, most, 10))
 }
@@ -136,9 +121,6 @@ func (t *Table) ClearLimits(ctx context.Context, h Holder) error {
 }
 
 func (t *Table) put(ctx context.Context, key string, value []byte, with ...logstore.Op) error {
-	if err := upgrade.Check(t.store, Revision, ErrNotUpgraded); err != nil {
-		return err
-	}
 	return t.write(ctx, append(with, logstore.Put(key, value))...)
 }
 

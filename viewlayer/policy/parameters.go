@@ -47,8 +47,7 @@ func (t *Table) Parameter(p Parameter) json.RawMessage {
 	return value
 }
 
-// SetParameter stores a parameter, durably. The error is an *InvalidError, ErrNotUpgraded or the
-// store's.
+// SetParameter stores a parameter, durably. The error is an *InvalidError or the store's.
 func (t *Table) SetParameter(ctx context.Context, p Parameter) (created bool, err error) {
 	return t.SetParameterWith(ctx, p)
 }

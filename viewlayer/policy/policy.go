@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"unicode/utf8"
 
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
@@ -42,8 +41,6 @@ func invalid(format string, args ...any) error { return &InvalidError{fmt.Sprint
 var (
 	// ErrNotFound means that there is no such policy, limit or parameter.
 	ErrNotFound = errors.New("there is no such policy, limit or parameter")
-	// ErrNotUpgraded means that a member of the cluster would ignore the change.
-	ErrNotUpgraded = errors.New("policies, limits and parameters can be set once " + upgrade.Members)
 )
 
 func checkName(what, name string) error {

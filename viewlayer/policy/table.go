@@ -11,9 +11,6 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
-	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/audit"
 	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
 	"github.com/polylog-broker/polylog/viewlayer/internal/waitlock"
@@ -28,8 +25,6 @@ const (
 
 	generationID = "g"
 
-	// Revision is the first revision whose nodes apply policies and limits.
-	Revision = revision.Policies
 	// ChangedAtOnce is how many keys a transaction changes, so that a full disk still accepts it.
 	ChangedAtOnce = 128
 )
@@ -124,7 +119,7 @@ func (t *Table) Check(p Policy) error {
 	return nil
 }
 
-// Put stores a policy and applies it. The error is an *InvalidError, ErrNotUpgraded or the store's.
+// Put stores a policy and applies it. The error is an *InvalidError or the store's.
 func (t *Table) Put(ctx context.Context, p Policy) (created bool, err error) {
 	if created, err = t.Store(ctx, p); err != nil {
 		return false, err
@@ -137,9 +132,6 @@ func (t *Table) Store(ctx context.Context, p Policy) (created bool, err error) {
 	if err := t.Check(p); err != nil {
 		return false, err
 	}
-	if err := upgrade.Check(t.store, Revision, ErrNotUpgraded); err != nil {
-		return false, err
-	}
 	key, value := vhostKey(p.Vhost, p.id()), p.encode()
 	old, exists := t.store.Get(key)
 	switch {
@@ -147,9 +139,6 @@ func (t *Table) Store(ctx context.Context, p Policy) (created bool, err error) {
 		return false, nil
 	case !exists && t.store.Count(vhostKey(p.Vhost, p.id()[:1])) >= PerVhostMax:
 		return false, invalid("the vhost has %d policies of this kind, and no more are allowed", PerVhostMax)
-	}
-	if err := access.CheckPatternsAreRead(t.store, p.Pattern); err != nil {
-		return false, invalid("'pattern': %v", err)
 	}
 	// A compiled pattern takes several times the memory of its text, even if it replaces another.
 	if !exists || !bytes.Contains(old, []byte(p.Pattern)) {

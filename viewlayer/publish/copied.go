@@ -3,9 +3,7 @@ package publish
 import (
 	"sync"
 
-	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -34,10 +32,10 @@ type copiedHeaders struct {
 // CheckingClaims wraps check, which may be nil, to also detect copied broker headers and other
 // users' IDs. These cause no error, because Append removes or marks them. The returned function
 // modifies the batch in place, and Append then corrects the checksum.
-func (p *Produced) CheckingClaims(s *logstore.Store, from Producer, check recordCheck) recordCheck {
+func (p *Produced) CheckingClaims(from Producer, check recordCheck) recordCheck {
 	c := &p.copiedHeaders
 	*c = copiedHeaders{screen: message.Screen{
-		User: from.User, Impersonator: from.Impersonator, Marks: s.AllHaveRevision(revision.CopiedEnvelopes),
+		User: from.User, Impersonator: from.Impersonator,
 		MarksAll: p.Topic.DedupWindow > 0, // deduplication must distinguish a Kafka copy from its original
 	}}
 	t := p.Topic // the router counts the records of a routed topic

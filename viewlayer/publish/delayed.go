@@ -6,7 +6,6 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -48,10 +47,6 @@ func routingBits(m *message.Published) (bits byte) {
 	return bits
 }
 
-// ErrNotUpgraded refuses a delayed message while an older node could lead the cluster, because that
-// node would not release it.
-var ErrNotUpgraded = errors.New("delayed messages are supported once " + upgrade.Members)
-
 // FindInbox returns the shard that takes new delayed messages, if it exists.
 func FindInbox(s *logstore.Store) (inbox logstore.Shard, exists bool) {
 	raw, exists := s.Get(inboxKey)
@@ -62,14 +57,10 @@ func FindInbox(s *logstore.Store) (inbox logstore.Shard, exists bool) {
 	return inbox, err == nil
 }
 
-// CreateInbox returns the inbox, which it creates if needed. The error is ErrNotUpgraded or the
-// store's.
+// CreateInbox returns the inbox, which it creates if needed. The error is the store's.
 func CreateInbox(ctx context.Context, s *logstore.Store) (logstore.Shard, error) {
 	if inbox, exists := FindInbox(s); exists {
 		return inbox, nil
-	}
-	if !s.AllUpgraded() {
-		return 0, ErrNotUpgraded
 	}
 	_, err := s.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.CreateShard(inboxKey)}, Wait: logstore.Relaxed})
 	if inbox, exists := FindInbox(s); exists {

@@ -15,8 +15,8 @@ type earliness struct {
 	transient int // the number of leading messages that qualify under EarlyTransient
 }
 
-func earlinessOf(log any) (e earliness) {
-	if s, ok := log.(*logstore.Store); ok {
+func earlinessOf(s *logstore.Store) (e earliness) {
+	if s != nil {
 		e.scope = s.EarlyDelivery()
 	}
 	return e

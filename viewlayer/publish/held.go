@@ -48,9 +48,9 @@ func (g *Gathering) addHeld(to []*topic.Topic, m *message.Published, nowMillis i
 // addOthers adds the message for its other topics. If that fails, hold adds nothing.
 func (g *Gathering) hold(closed []*topic.Topic, nowMillis int64, convert func(*Gathering, *topic.Topic) error, addOthers func() error) error {
 	var inbox logstore.Shard
-	store, canHold := g.Log.(*logstore.Store)
-	if canHold = canHold && g.Holds; canHold {
-		inbox, canHold = FindInbox(store)
+	canHold := g.Log != nil && g.Holds
+	if canHold {
+		inbox, canHold = FindInbox(g.Log)
 	}
 	if !canHold {
 		return closed[0].CheckWritable()

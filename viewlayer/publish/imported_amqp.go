@@ -18,9 +18,7 @@ const streamBatchBytes = 256 << 10
 
 // StoreAMQP is like Store for AMQP stream messages. It stores messages[i] at offsets[i].
 func (im *Import) StoreAMQP(ctx context.Context, messages []message.Published, offsets []int64, nowMillis int64) error {
-	converter := message.Converter{TextHeaders: true} // every node that can import reads them
-	converter.CloudEvents = im.store.AllHaveRevision(revision.CloudEvents)
-	converter.ShowsProperties = im.store.AllHaveRevision(revision.ShownProperties)
+	converter := message.Converter{TextHeaders: true, ShowsProperties: im.store.AllHaveRevision(revision.ShownProperties)}
 	var batches []record.Batch
 	var end int64
 	for i := 0; i < len(messages); {

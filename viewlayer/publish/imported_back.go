@@ -8,8 +8,6 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -80,9 +78,6 @@ func BackReaders(topics *topic.Catalog) func([]*topic.Topic, topic.Need) error {
 // StoreBackPosition stores a position without waiting for the disk. It ignores a position that is
 // behind the stored one or has another producer ID, so a slow second copier cannot undo progress.
 func StoreBackPosition(ctx context.Context, s *logstore.Store, t *topic.Topic, partition int, p BackPosition) error {
-	if obstacle := upgrade.Obstacle(s, revision.WayBack); obstacle != "" {
-		return &topic.ImportError{Name: t.Name, Reason: "can flow back once " + obstacle}
-	}
 	var value []byte
 	for _, field := range p.fields() {
 		if *field < 0 {

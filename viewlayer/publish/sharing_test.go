@@ -12,13 +12,20 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-type canShare bool
-
-func (c canShare) CanShare() bool { return bool(c) }
+// idleStore returns a store that lets a write batch share batches.
+func idleStore(t testing.TB) *logstore.Store {
+	s, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { s.Close() })
+	return s
+}
 
 // looseTopics returns topics of one partition that are in no catalog.
 func looseTopics(n int) (ts []*topic.Topic) {
@@ -42,7 +49,7 @@ func TestWhichMessagesShareABatch(t *testing.T) {
 		"a run of small ones":  {shareBytes / 2, "1 12 12 12", "[1]x2 [2]x1 [1 2]x2"},
 		"a subset":             {10, "123 12", "[1 2 3]x1 [1]x1 [2]x1"},
 	} {
-		g := Gathering{Log: canShare(true)}
+		g := Gathering{Log: idleStore(t)}
 		for shards := range strings.FieldsSeq(c.to) {
 			var to []*topic.Topic
 			for _, digit := range shards {
@@ -66,11 +73,11 @@ func TestCopiesCountOnlyWhereTheLogCannotShare(t *testing.T) {
 	t.Parallel()
 	for queues, size := range map[int]int{40: 2 << 20, 30_000: shareBytes - 1} {
 		to, m := looseTopics(queues), &message.Published{Body: make([]byte, size)}
-		g := Gathering{Log: canShare(false)}
+		g := Gathering{}
 		if err := g.Add(to, m, 1); !errors.As(err, new(*FullError)) {
 			t.Errorf("%d copies of %d bytes: %v", queues, size, err)
 		}
-		g.Log = canShare(true)
+		g.Log = idleStore(t)
 		if err := errors.Join(g.Add(to[:1], m, 1), g.Add(to, m, 1)); err != nil || g.Bytes() > 3*size {
 			t.Errorf("%d bytes for %d queues take %d (%v)", size, queues, g.Bytes(), err)
 		}
@@ -153,7 +160,7 @@ func someOf(r *rand.Rand, topics []*topic.Topic, n int) (some []*topic.Topic) {
 }
 
 func TestAllocSharing(t *testing.T) {
-	g, to, m := Gathering{Log: canShare(true)}, looseTopics(10), &message.Published{Body: make([]byte, 1024)}
+	g, to, m := Gathering{Log: idleStore(t)}, looseTopics(10), &message.Published{Body: make([]byte, 1024)}
 	n := testing.AllocsPerRun(100, func() {
 		for i := range 100 {
 			if err := g.Add(to[i/25:], m, 1); err != nil {
@@ -171,8 +178,8 @@ func TestAllocSharing(t *testing.T) {
 // shareBytes belongs: at no size may sharing be slower than copying.
 func BenchmarkChangingQueues(b *testing.B) {
 	for _, size := range []int{256, 1 << 10, 4 << 10, 16 << 10} {
-		for _, shares := range []canShare{false, true} {
-			b.Run(fmt.Sprintf("%d/shares=%v", size, shares), func(b *testing.B) {
+		for _, shares := range []*logstore.Store{nil, idleStore(b)} {
+			b.Run(fmt.Sprintf("%d/shares=%v", size, shares != nil), func(b *testing.B) {
 				storeAndRead(b, &Gathering{Log: shares}, &message.Published{Body: make([]byte, size)})
 			})
 		}

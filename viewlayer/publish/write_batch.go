@@ -17,10 +17,9 @@ import (
 // Gathering is a write batch: the messages to store in one log transaction. It copies them, and is
 // not safe for concurrent use. The zero value is empty.
 type Gathering struct {
-	// Log is the store that will get the messages. If it is set and can share batches, a message
-	// for several queues may be stored once. Otherwise each queue gets a copy. The records get text
-	// headers if Log has the method AllHaveRevision, and all nodes can read them.
-	Log interface{ CanShare() bool }
+	// Log is the store that will get the messages. If it is set, a message for several queues may be
+	// stored once, and the records get text headers. Otherwise each queue gets a copy.
+	Log *logstore.Store
 	// Gate, if set, applies length limits and deduplication when the messages are committed.
 	Gate Gate
 	// Quota makes Store refuse the messages at their vhost's storage quota. The broker's own writers
@@ -101,7 +100,7 @@ func (g *Gathering) Fits(to []*topic.Topic, m *message.Published) bool {
 	return g.hasCapacity(copies, m) && g.batches.appends+len(to) <= shardsMax && (g.layout != mixed || g.limits.hasCapacityForIDs(to))
 }
 
-func (g *Gathering) canShare() bool { return g.Log != nil && g.Log.CanShare() }
+func (g *Gathering) canShare() bool { return g.Log != nil }
 
 func (g *Gathering) hasCapacity(copies int, m *message.Published) bool {
 	return copies*g.reserve(m) <= g.capacity()
@@ -116,18 +115,14 @@ func estimate(m *message.Published) int {
 func (g *Gathering) readLogSettings() {
 	if g.messages == 0 {
 		g.early = earlinessOf(g.Log)
-		log, ok := g.Log.(interface{ AllHaveRevision(int) bool })
-		g.converter.TextHeaders = ok && log.AllHaveRevision(revision.TextHeaders)
-		g.converter.CloudEvents = ok && log.AllHaveRevision(revision.CloudEvents)
-		g.converter.Tombstones = ok && log.AllHaveRevision(revision.Tombstones)
-		g.converter.BinaryIDs = ok && log.AllHaveRevision(revision.BinaryIDs)
-		g.converter.ShowsProperties = ok && log.AllHaveRevision(revision.ShownProperties)
+		g.converter.TextHeaders = g.Log != nil
+		g.converter.ShowsProperties = g.Log != nil && g.Log.AllHaveRevision(revision.ShownProperties)
 	}
 }
 
 func (g *Gathering) valueOf(m *message.Published) []byte {
 	switch {
-	case g.converter.Tombstones && m.IsTombstone():
+	case m.IsTombstone():
 		return nil
 	case m.Body == nil:
 		return []byte{} // nil would mean a tombstone

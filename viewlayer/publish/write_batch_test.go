@@ -37,20 +37,15 @@ func (f *fixture) stored(t *topic.Topic) (records []string) {
 	return records
 }
 
-func TestHeadersAreTextOnceAllNodesReadThem(t *testing.T) {
+func TestHeadersAreText(t *testing.T) {
 	t.Parallel()
-	order := logtest.New()
-	f := newFixtureOn(t, order)
+	f := newFixtureOn(t, logtest.New())
 	q, g := f.create("q", 1, nil), Gathering{Log: f.topics.Store()}
-	for _, older := range []bool{true, false} {
-		order.HasOlder.Store(older)
-		f.must(g.Add([]*topic.Topic{q}, &message.Published{}, 1))
-		f.must(g.AddMQTT(q, q.Shards[0], &message.MQTT{Topic: []byte("q")}, 1))
-		f.must(g.AddMoved(q.Shards[0], record.Record{}, 1, message.Moved{}))
-		f.must(g.Commit(t.Context(), f.topics.Store(), logstore.Txn{}))
-		g.Reset()
-	}
-	want := []string{" \x14", "q \x10\x00", " \x01\x00\x00\x00", " JA", "q IAA", " AgAAAA"}
+	f.must(g.Add([]*topic.Topic{q}, &message.Published{}, 1))
+	f.must(g.AddMQTT(q, q.Shards[0], &message.MQTT{Topic: []byte("q")}, 1))
+	f.must(g.AddMoved(q.Shards[0], record.Record{}, 1, message.Moved{}))
+	f.must(g.Commit(t.Context(), f.topics.Store(), logstore.Txn{}))
+	want := []string{" JA", "q IAA", " AgAAAA"}
 	if got := f.stored(q); !slices.Equal(got, want) {
 		t.Errorf("stored %q, want %q", got, want)
 	}
@@ -105,7 +100,7 @@ func TestASharedMessageThatMayBeRefusedIsAloneInItsBatch(t *testing.T) {
 	to, m := looseTopics(2), &message.Published{Body: make([]byte, shareBytes)}
 	limited := *to[0]
 	limited.Overflow = topic.RejectPublish
-	g := Gathering{Log: canShare(true)}
+	g := Gathering{Log: idleStore(t)}
 	err := errors.Join(g.Add([]*topic.Topic{&limited, to[1]}, m, 1), g.Add(to, m, 1))
 	if n := g.limits.candidates[0].batch.records.Len(); err != nil || n != 1 {
 		t.Errorf("the batch has %d messages: %v", n, err)

@@ -30,8 +30,6 @@ type crowd struct {
 	ends   map[string]func() // of what runs beside a node
 
 	disks map[string]*vfs.Mem
-	// revision, if set, is what the nodes that start from now on take for the oldest member's.
-	revision int
 	// rested is the timer of each rest from dealing, for the nodes that start from now on. Without it
 	// the first rest lasts for ever, and all messages are taken.
 	rested <-chan time.Time
@@ -67,9 +65,7 @@ func (c *crowd) start(name string) *stand {
 	c.t.Helper()
 	c.disks[name] = vfs.NewMem()
 	var order logstore.Sequencer = c.order
-	if c.revision > 0 {
-		order = orderAt{c.order, c.revision}
-	} else if c.orderOf != nil {
+	if c.orderOf != nil {
 		order = c.orderOf(name)
 	}
 	store, err := logstore.Open(logstore.Options{Dir: "log", FS: c.disks[name], SegmentBytes: 1 << 20, Sequencer: order, Bucket: c.bucket, Memory: scarceMemory()})

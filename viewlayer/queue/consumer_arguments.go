@@ -4,7 +4,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -18,9 +17,6 @@ type terms struct {
 func (q *Queue) parseTerms(args message.Table) (terms, error) {
 	a, t := arguments{queue: q.t.Name, table: args}, terms{timeout: -1}
 	t.priority, _ = a.number(argConsumerPriority, math.MinInt64, math.MaxInt64)
-	if t.priority != 0 && !q.v.store.AllUpgraded() {
-		a.refuse(argConsumerPriority, q.v.needsUpgrade(revision.First))
-	}
 	if ms, ok := a.number(argTimeout, 0, message.TTLMax); ok {
 		t.timeout = millis(ms)
 	}

@@ -9,8 +9,6 @@ import (
 
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/eventtopic"
 	"github.com/polylog-broker/polylog/viewlayer/internal/cutover"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
@@ -250,12 +248,6 @@ func (c *cutoverRun) check(ctx context.Context, txn *logstore.Txn) error {
 
 func (c *cutoverRun) checkMovable() error {
 	q, state := c.q, c.queues[0].state
-	if obstacle := upgrade.Obstacle(q.v.store, revision.Cutovers); obstacle != "" {
-		return q.refuseMove("can be cut over to topics once " + obstacle)
-	}
-	if obstacle := upgrade.Obstacle(q.v.store, revision.SharedCutovers); obstacle != "" && len(c.queues) > 1 {
-		return q.refuseMove("can be cut over together with other queues once " + obstacle)
-	}
 	if state != nil && c.Group == state.Group {
 		if !containsAll(c.Topics, topicNames(state)) {
 			return q.refuseMove(describeCutover(state) + "; to add topics, list these too")

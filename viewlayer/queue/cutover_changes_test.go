@@ -9,8 +9,6 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/racetest"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/internal/cutover"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -275,11 +273,6 @@ func TestSeveralQueuesMoveTogether(t *testing.T) {
 			s.t.Errorf("%d keys are left", n)
 		}
 	})
-	old := withGroups(newStandOn(t, logstore.Options{PinnedRevision: revision.SharedCutovers - 1}))
-	old.declare("q")
-	old.bindEvents()
-	old.expectRefusal(old.cutOver(old.withPeer()), "once "+upgrade.Obstacle(old.store, revision.SharedCutovers))
-	old.check(old.cutOver(toTopicA))
 }
 
 func TestAbandonedFencesOfOneMoveTimeOutTogether(t *testing.T) {
@@ -322,13 +315,4 @@ func TestFinishingACaptureCutoverIsAnnounced(t *testing.T) {
 		s.expectSentences(done.Warnings, "keep the queue", "other queues")
 		s.expectSentences(s.v.AtStake(s.t.Context(), s.topicNamed("q")), "returned as unroutable")
 	})
-}
-
-func TestFrameworkSettingsWaitForOlderMembers(t *testing.T) {
-	t.Parallel()
-	old := newStandOn(t, logstore.Options{PinnedRevision: revision.HeaderProfiles - 1})
-	for name, value := range map[string]string{"header.profile": "spring", topic.ConfigRouteKey: "topic-partition"} {
-		err := old.topics.CheckUpgraded(map[string]string{name: value})
-		old.expectSentences([]string{fmt.Sprint(err)}, "once "+upgrade.Obstacle(old.store, revision.HeaderProfiles))
-	}
 }

@@ -13,8 +13,6 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/racetest"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/internal/cutover"
@@ -315,10 +313,6 @@ func TestCutoverRefusesWhatWouldBreakItsGuarantee(t *testing.T) {
 			s.expectRefusal(s.cutOver(toTopicA), words)
 		})
 	}
-	old := withGroups(newStandOn(t, logstore.Options{PinnedRevision: revision.Cutovers - 1}))
-	old.declare("q")
-	old.bindEvents()
-	old.expectRefusal(old.cutOver(toTopicA), "once "+upgrade.Obstacle(old.store, revision.Cutovers))
 }
 
 func TestCutoverProtectsItsTopicsUntilTheQueueIsDeleted(t *testing.T) {

@@ -10,7 +10,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/internal/cutover"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
@@ -35,12 +34,8 @@ func (all cutQueues) rollbackMark() string {
 }
 
 // stampedMarks returns for each topic the rollbackMark, followed by a stamp of the current routing.
-// It returns nil while an older node could change a topic's route without changing the stamp.
 func (all cutQueues) stampedMarks(topics []*topic.Topic) map[topic.ID]string {
 	v := all[0].q.v
-	if !v.store.AllHaveRevision(revision.SharedCutovers) {
-		return nil
-	}
 	marks, mark, stamp := map[topic.ID]string{}, all.rollbackMark(), v.router.RoutingStamp(all.topics())
 	for _, t := range topics {
 		exchange := t.Config[topic.ConfigRouteExchange]

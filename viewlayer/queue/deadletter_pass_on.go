@@ -110,7 +110,7 @@ func (p *deadLetterWriter) passOn(ctx context.Context, full []*Queue) (passed bo
 func asItem(deadLetter *message.Published, now int64) *item {
 	head, b := *deadLetter, record.NewBuilder()
 	head.Body = nil
-	if (&message.Converter{Tombstones: true}).AppendAMQP(b, now, &head) != nil {
+	if new(message.Converter).AppendAMQP(b, now, &head) != nil {
 		return nil
 	}
 	batch, err := b.Build()

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -38,7 +37,7 @@ func (v *View) countStalled(id topic.ID) int64 {
 // storeStalls writes this node's counts to its keys. The sweep repeats it, which repairs the keys
 // after a failure or an unknown outcome.
 func (v *View) storeStalls(ctx context.Context) error {
-	if !v.clustered || !v.store.AllHaveRevision(revision.StalledRejects) {
+	if !v.clustered {
 		return nil
 	}
 	r, own := &v.stalledRejects, origin{v.node, v.epoch}

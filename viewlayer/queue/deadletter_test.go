@@ -165,17 +165,3 @@ func TestATargetThatIsDeletedMeanwhileLosesOnlyItsOwnCopy(t *testing.T) {
 		s.expectAll("stays", "a", "b")
 	}
 }
-
-func TestNewArgumentsWaitForOlderMembers(t *testing.T) {
-	t.Parallel()
-	c := newCrowd(t, "a")
-	d := Declaration{Namespace: "/", Name: "q", Durable: true, Arguments: table("x-max-length", 1)}
-	c.order.HasOlder.Store(true)
-	if _, err := c.nodes["a"].v.Declare(t.Context(), d); !errors.As(err, new(*ArgumentError)) {
-		t.Errorf("beside an older member: %v", err)
-	}
-	c.order.HasOlder.Store(false)
-	if _, err := c.nodes["a"].v.Declare(t.Context(), d); err != nil {
-		t.Error(err)
-	}
-}

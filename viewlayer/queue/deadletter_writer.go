@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -79,7 +78,6 @@ func (p *deadLetterWriter) write(deadLetters *deadLettering, q *Queue, part int,
 	death := message.Death{
 		Origin: message.Origin{Topic: q.t.Name, Partition: int32(part), Annotations: p.requeuedWith, ContentType: q.Topic().ContentType()},
 		Reason: reason, Time: p.now, Exchange: deadLetters.exchange, RoutingKey: deadLetters.routingKey, Annotations: p.annotations,
-		KeepsCC: deadLetters.routingKey != nil && p.v.store.AllHaveRevision(revision.IgnoredCC),
 	}
 	if (!p.annotations.IsEmpty() || p.requeuedWith != nil) && p.writer.Write(it.rec, it.ts, &death, &p.deadLetter) == nil {
 		return true

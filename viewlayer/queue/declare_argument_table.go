@@ -3,9 +3,6 @@ package queue
 import (
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/errtype"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -24,16 +21,6 @@ const (
 	argUnranked      = "x-ignore-priorities"
 )
 
-// support describes how older nodes of a cluster handle an argument. A positive value is the
-// revision that all members need before the argument is accepted. Such an argument is also hidden
-// from the first release.
-type support int
-
-const (
-	allNodes    support = 0  // all releases support the argument
-	olderIgnore support = -1 // hidden from the first release, which can safely ignore it
-)
-
 type valueKind uint8
 
 const (
@@ -44,9 +31,8 @@ const (
 
 // queueArgument describes a queue.declare argument that the broker recognizes.
 type queueArgument struct {
-	name    string
-	kind    valueKind
-	support support
+	name string
+	kind valueKind
 	// read validates the value and stores it in r. It is called only if the argument is present and
 	// not void.
 	read func(a *arguments, name string, r *rules)
@@ -54,38 +40,38 @@ type queueArgument struct {
 
 // queueArguments are read in this order, so a row may rely on the rules that earlier rows have set.
 var queueArguments = []queueArgument{
-	{argType, textKind, allNodes, readType},
-	{argRequeue, textKind, allNodes, readRequeue},
-	{argTimeout, numberKind, allNodes, whole(0, timeoutMax, func(r *rules, ms int64) { r.timeout = millis(ms) })},
-	{argDeliveryLimit, numberKind, allNodes, whole(-1, 1<<31-1, func(r *rules, n int64) { r.limit, r.hasDefaultLimit = n, false })},
+	{argType, textKind, readType},
+	{argRequeue, textKind, readRequeue},
+	{argTimeout, numberKind, whole(0, timeoutMax, func(r *rules, ms int64) { r.timeout = millis(ms) })},
+	{argDeliveryLimit, numberKind, whole(-1, 1<<31-1, func(r *rules, n int64) { r.limit, r.hasDefaultLimit = n, false })},
 	// The mode and the version change nothing, because all messages are in the log.
-	{argMode, textKind, allNodes, func(a *arguments, name string, _ *rules) { a.word(name, "default", "lazy") }},
-	{argVersion, numberKind, allNodes, func(a *arguments, name string, _ *rules) { a.number(name, 1, 2) }},
+	{argMode, textKind, func(a *arguments, name string, _ *rules) { a.word(name, "default", "lazy") }},
+	{argVersion, numberKind, func(a *arguments, name string, _ *rules) { a.number(name, 1, 2) }},
 
-	{argMessageTTL, numberKind, olderIgnore, whole(0, message.TTLMax, func(r *rules, ms int64) { r.ttl = ms })},
-	{argExpires, numberKind, olderIgnore, whole(1, message.TTLMax, func(r *rules, ms int64) { r.expires = millis(ms) })},
+	{argMessageTTL, numberKind, whole(0, message.TTLMax, func(r *rules, ms int64) { r.ttl = ms })},
+	{argExpires, numberKind, whole(1, message.TTLMax, func(r *rules, ms int64) { r.expires = millis(ms) })},
 
-	{"x-undelivered", textKind, allNodes, readUndelivered}, // takes effect only once all nodes support it
+	{"x-undelivered", textKind, readUndelivered},
 
-	{"x-dead-letter-exchange", textKind, revision.First, readDeadLetterExchange},
-	{"x-dead-letter-routing-key", textKind, revision.First, readDeadLetterKey},
-	{"x-dead-letter-strategy", textKind, revision.First, readDeadLetterStrategy},
+	{"x-dead-letter-exchange", textKind, readDeadLetterExchange},
+	{"x-dead-letter-routing-key", textKind, readDeadLetterKey},
+	{"x-dead-letter-strategy", textKind, readDeadLetterStrategy},
 
-	{"x-max-length", numberKind, revision.First, whole(0, never, func(r *rules, n int64) { r.length.most.messages = n })},
-	{argMaxBytes, numberKind, revision.First, whole(0, never, func(r *rules, n int64) { r.length.most.bytes = n })},
-	{"x-overflow", textKind, revision.First, readOverflow},
+	{"x-max-length", numberKind, whole(0, never, func(r *rules, n int64) { r.length.most.messages = n })},
+	{argMaxBytes, numberKind, whole(0, never, func(r *rules, n int64) { r.length.most.bytes = n })},
+	{"x-overflow", textKind, readOverflow},
 
-	{argMaxPriority, numberKind, revision.First, whole(0, 255, func(r *rules, n int64) { r.priorityMax = uint8(n) })},
-	{"x-single-active-consumer", flagKind, revision.First, func(a *arguments, name string, r *rules) { r.singleActive = a.flag(name) }},
+	{argMaxPriority, numberKind, whole(0, 255, func(r *rules, n int64) { r.priorityMax = uint8(n) })},
+	{"x-single-active-consumer", flagKind, func(a *arguments, name string, r *rules) { r.singleActive = a.flag(name) }},
 
-	{argRetryMin, numberKind, revision.First, readRetryMin},
-	{"x-delayed-retry-max", numberKind, revision.First, readRetryMax},
-	{"x-delayed-retry-type", textKind, revision.First, readRetryType},
+	{argRetryMin, numberKind, readRetryMin},
+	{"x-delayed-retry-max", numberKind, readRetryMax},
+	{"x-delayed-retry-type", textKind, readRetryType},
 
-	{argDedup, flagKind, revision.First, readDedup},
+	{argDedup, flagKind, readDedup},
 
-	{argMaxAge, textKind, revision.First, onlyStreams},
-	{argSegmentBytes, numberKind, revision.First, onlyStreams},
+	{argMaxAge, textKind, onlyStreams},
+	{argSegmentBytes, numberKind, onlyStreams},
 }
 
 // findArgument looks up a recognized argument by name.
@@ -95,17 +81,11 @@ func findArgument(name string) (queueArgument, bool) {
 			return row, true
 		}
 	}
-	switch setting, ok := topic.SettingOfArgument(name); { // see declare_settings.go and declare_partitions.go
-	case topic.IsSchemaSetting(setting):
-		return queueArgument{name: name, support: support(topic.SchemaRevision(setting))}, true
-	case setting == topic.ConfigRemoteWrite:
-		return queueArgument{name: name, support: revision.Stubs}, true
-	case name == argUnranked:
-		return queueArgument{name: name, support: revision.Unranked}, true
-	case name == argPartitions:
-		return queueArgument{name: name, kind: numberKind, support: revision.TopicSettings}, true
-	case ok:
-		return queueArgument{name: name, support: revision.TopicSettings}, true
+	if name == argPartitions { // see declare_partitions.go
+		return queueArgument{name: name, kind: numberKind}, true
+	}
+	if _, isSetting := topic.SettingOfArgument(name); isSetting || name == argUnranked { // see declare_settings.go
+		return queueArgument{name: name}, true
 	}
 	return queueArgument{}, false
 }
@@ -120,29 +100,6 @@ func IsNumberArgument(name string) bool {
 func IsFlagArgument(name string) bool {
 	row, _ := findArgument(name)
 	return row.kind == flagKind
-}
-
-// supportOf returns how older nodes handle one argument of a declaration.
-func supportOf(f message.Field) support {
-	if string(f.Name) == argType && isStreamType(f.Value) {
-		return revision.First
-	}
-	row, _ := findArgument(string(f.Name))
-	return row.support
-}
-
-func (v *View) needsUpgrade(needed int) string {
-	return "it is supported once " + upgrade.Obstacle(v.store, needed)
-}
-
-// checkUpgraded refuses the arguments that an older member of the cluster would get wrong.
-func (v *View) checkUpgraded(d Declaration) error {
-	for it := d.Arguments.Fields(); it.Next(); {
-		if needed := int(supportOf(it.Field())); needed > 0 && !v.store.AllHaveRevision(needed) {
-			return errtype.Unsupported(&ArgumentError{d.Name, string(it.Field().Name), v.needsUpgrade(needed)})
-		}
-	}
-	return nil
 }
 
 // whole returns a read function for an integer argument in the range [from, to].

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -52,10 +51,9 @@ func isSubscription(args message.Table) bool {
 	return isDefined || purposeIn(args) == ForSubscription
 }
 
-// withPurpose adds argDeclaredFor to a declaration, unless an older node would choose other
-// policies for the queue.
+// withPurpose adds argDeclaredFor to a declaration that has a purpose.
 func (v *View) withPurpose(d Declaration) (_ Declaration, err error) {
-	if d.Purpose != "" && v.store.AllHaveRevision(revision.LinkQueues) {
+	if d.Purpose != "" {
 		d.Arguments, err = withText(d.Arguments, argDeclaredFor, string(d.Purpose))
 	}
 	return d, err

@@ -101,22 +101,6 @@ func TestAQuorumQueueTradesItsPrioritiesForPartitions(t *testing.T) {
 	b.expectDrained("q", slices.Concat([]string{"held"}, slices.Repeat([]string{"late"}, 9), []string{"new", "waiting"})...)
 }
 
-func TestGrowthWaitsForTheUpgrade(t *testing.T) {
-	t.Parallel()
-	c := newCrowd(t, "n1")
-	s := c.nodes["n1"]
-	s.declare("q")
-	c.order.HasOlder.Store(true)
-	err := s.topics.Grow(t.Context(), s.find("q").Topic(), 2)
-	if _, refused := errors.AsType[*topic.FixedPartitionsError](err); !refused {
-		t.Errorf("growth: %v", err)
-	}
-	_, err = s.v.Declare(t.Context(), Declaration{Namespace: "/", Name: "new", Arguments: table(argPartitions, 2)})
-	if _, refused := errors.AsType[*ArgumentError](err); !refused {
-		t.Errorf("declaration: %v", err)
-	}
-}
-
 func TestAMessageOfANewPartitionIsRequeuedAcrossNodes(t *testing.T) {
 	t.Parallel()
 	c := newCrowd(t, "n1", "n2")

@@ -6,7 +6,6 @@ import (
 	"math"
 	"strings"
 
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -191,13 +190,7 @@ func (v *View) CheckPolicy(definition message.Table) error {
 	}
 	for it := definition.Fields(); it.Next(); {
 		key := string(it.Field().Name)
-		switch setting, _ := topic.SettingOfArgument(argumentPrefix + key); {
-		case topic.SchemaRevision(setting) == revision.SchemaPins && !v.store.AllHaveRevision(revision.SchemaPins):
-			return fmt.Errorf("'%s': %s", key, v.needsUpgrade(revision.SchemaPins))
-		case setting == topic.ConfigRemoteWrite && !v.store.AllHaveRevision(revision.Stubs):
-			return fmt.Errorf("'%s': %s", key, v.needsUpgrade(revision.Stubs))
-		case argumentPrefix+key == argUnranked && !v.store.AllHaveRevision(revision.Unranked):
-			return fmt.Errorf("'%s': %s", key, v.needsUpgrade(revision.Unranked))
+		switch {
 		case argumentPrefix+key == argMaxAge:
 			ofStream.Value(argMaxAge, it.Field().Value)
 		case policy.IsQueueKey(key):

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
@@ -14,19 +13,6 @@ func operatorPolicy(name string, definition ...any) policy.Policy {
 	p := policyOf(name, ".*", definition...)
 	p.Operator = true
 	return p
-}
-
-func TestQuotasAndCapsWaitForOlderMembers(t *testing.T) {
-	t.Parallel()
-	s := newStandOn(t, logstore.Options{PinnedRevision: 8})
-	for _, name := range vhostquota.LimitNames() {
-		if s.policies().SetLimit(t.Context(), policy.Holder{Name: "/"}, name, 1) == nil {
-			t.Errorf("%s is accepted", name)
-		}
-	}
-	if s.policies().Check(operatorPolicy("cap", policy.MaxRetentionMillis, 1)) == nil {
-		t.Error("the cap is accepted")
-	}
 }
 
 func TestTheLowestCapAppliesAndDisplacesNoPolicy(t *testing.T) {

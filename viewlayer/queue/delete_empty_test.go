@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -72,19 +71,6 @@ func TestTheSlowerOfTwoDeletionsIsNoError(t *testing.T) {
 		quick := d.asker("quick", func() {})
 		deleteOn(d.asker("slow", func() { deleteOn(quick) }))
 	}
-}
-
-func TestARecallHasTheKeyThatAnOlderNodeAnswers(t *testing.T) {
-	t.Parallel()
-	d := newDealt(t)
-	key, isAsked := ofTopic(recallPrefix, d.queue(d.first).t.ID)+"b", false
-	d.revision = revision.Dealing - 1
-	s := d.asker("d", func() { _, isAsked = d.nodes["d"].store.Get(key) })
-	d.dealRegistration("b", 10).whileBusy(func() {
-		if _, err := s.v.Purge(t.Context(), "/", "q", ""); err != nil || !isAsked {
-			t.Errorf("the purge has written the key: %v; error %v", isAsked, err)
-		}
-	})
 }
 
 func TestAnAnswerDoesNotCoverWhatIsDealtLater(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -25,7 +24,7 @@ func (r *redrive) keepTargets(v *View, ops []logstore.Op) []logstore.Op {
 			continue
 		}
 		ops = append(ops, logstore.Put(ofTopic(usePrefix, id), v.uniqueValue()))
-		if !target.emptiesBeforeExpiry() && v.store.AllHaveRevision(revision.RedrivenQueues) {
+		if !target.emptiesBeforeExpiry() {
 			ops = append(ops, logstore.Put(redrivenKey(id), v.uniqueValue()))
 		}
 	}

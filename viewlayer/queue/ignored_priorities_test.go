@@ -3,7 +3,6 @@ package queue
 import (
 	"testing"
 
-	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -23,17 +22,6 @@ func TestAPolicyKeepsPriorityZeroInPublishingOrder(t *testing.T) {
 	s.setPolicy()
 	publish()
 	s.expectAll("q", "none", "zero")
-}
-
-func TestIgnoredPrioritiesWaitForOlderMembers(t *testing.T) {
-	t.Parallel()
-	s := newStandOn(t, logstore.Options{PinnedRevision: 7})
-	if _, err := s.policies().Put(t.Context(), policyOf("p", "q", "ignore-priorities", true)); err == nil {
-		t.Error("the policy is accepted")
-	}
-	if _, err := s.v.Declare(t.Context(), Declaration{Namespace: "/", Name: "q", Durable: true, Arguments: table(argUnranked, true)}); err == nil {
-		t.Error("the argument is accepted")
-	}
 }
 
 func TestAnAdoptionThatIgnoresPrioritiesKeepsTheOrder(t *testing.T) {

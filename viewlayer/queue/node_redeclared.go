@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -40,7 +39,7 @@ func (v *View) redeclarers(id topic.ID) (all []origin, unchanged logstore.Condit
 // noteRedeclared makes a transient queue last as long as this node's epoch. It returns a conflict
 // if the queue was deleted meanwhile, or declared on yet another node.
 func (v *View) noteRedeclared(ctx context.Context, t *topic.Topic) error {
-	if !v.clustered || !mayBeRedeclared(t) || !isBound(t) || !v.store.AllHaveRevision(revision.Redeclarations) {
+	if !v.clustered || !mayBeRedeclared(t) || !isBound(t) {
 		return nil
 	}
 	self, boundKey := origin{v.node, v.epoch}, ofTopic(boundPrefix, t.ID)

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // The log keeps dispatching to a registered consumer even if its node is dead (take_dealing.go).
@@ -52,7 +51,7 @@ func (v *View) withdrawRequests(ctx context.Context, nodes ...string) (hasRegist
 // requeued, or the log could dispatch more messages to them.
 func (r *reaper) registrations(ctx context.Context) error {
 	v := r.v
-	if v.clustered && v.store.AllHaveRevision(revision.Dealing) { // a dead epoch's last transactions may not be applied yet
+	if v.clustered { // a dead epoch's last transactions may not be applied yet
 		if err := v.store.AwaitDurable(ctx); err != nil {
 			return err
 		}

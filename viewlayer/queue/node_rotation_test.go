@@ -212,17 +212,6 @@ func TestALargeBacklogWaitsForNoTurn(t *testing.T) {
 	w.expectShares(3*takeMax, 3*takeMax, 0)
 }
 
-func TestNodesTakeNoTurnsBesideAnOlderOne(t *testing.T) {
-	t.Parallel()
-	w := newWorkers(t)
-	w.order.HasOlder.Store(true)
-	w.add(100, "a", "b")
-	w.burst(6)
-	if w.shares(6); w.first.store.Count(rotationPrefix) > 0 {
-		t.Error("the rotation key was written")
-	}
-}
-
 func TestTheRotationKeyGoesWithItsQueue(t *testing.T) {
 	t.Parallel()
 	w := newWorkers(t)

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"errors"
 	"slices"
 	"testing"
 )
@@ -64,9 +63,4 @@ func TestAPauseHoldsOnAllNodes(t *testing.T) {
 	}
 	a.check(a.find("q").Resume(t.Context()))
 	to.await(t, "the message", func() bool { return len(to.got) == 1 })
-
-	c.order.HasOlder.Store(true)
-	if _, refused := errors.AsType[*MoveError](a.find("q").Pause(t.Context())); !refused {
-		t.Error("a queue was paused although an older node would go on")
-	}
 }

@@ -2,7 +2,6 @@ package queue
 
 import (
 	"github.com/polylog-broker/polylog/logstore/record"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/replies"
@@ -46,7 +45,7 @@ func (v *View) SendReply(t *topic.Topic, m *message.Published, store func(add fu
 
 // replyNode returns the node of a reply queue's only consumer, or "" if replies must be stored.
 func (v *View) replyNode(t *topic.Topic) (node string) {
-	if !v.takesReplyOffers(t) || !v.store.AllHaveRevision(revision.ReplyOffers) || v.store.Available() != nil {
+	if !v.takesReplyOffers(t) || v.store.Available() != nil {
 		return ""
 	}
 	if r, err := rulesOf(t, v.requeue); err != nil || r.needsStoredReplies() || v.IsPaused(t) || v.countConsumers(t.ID) != 1 {
@@ -71,8 +70,7 @@ func (r *rules) needsStoredReplies() bool {
 // encodeReply returns the request that offers a reply. If it fails, so will storing the reply,
 // which reports the cause.
 func (v *View) encodeReply(t *topic.Topic, m *message.Published, id replies.ID) (request []byte, ok bool) {
-	// These formats are older than revision.ReplyOffers.
-	converter := message.Converter{TextHeaders: true, CloudEvents: true, Tombstones: true, BinaryIDs: true}
+	converter := message.Converter{TextHeaders: true}
 	b := record.NewBuilder()
 	next, err := v.store.Next(t.Shards[0])
 	if err != nil || converter.AppendAMQP(b, v.now().UnixMilli(), m) != nil {

@@ -24,7 +24,6 @@ import (
 //	stop WHO, cancel WHO      its channel stops taking deliveries, or its consumer is cancelled
 //	kill WHO                  its node sends a last heartbeat and dies
 //	detect, expire            node a notices that failure, or declares the node gone
-//	older                     a member runs a release that cannot deal
 //	purge, pass DURATION
 
 // clusterScene is the cluster on which a scene is played.
@@ -84,8 +83,6 @@ func (s *clusterScene) do(verb string, args []string) {
 		s.revoke()
 	case "expire":
 		s.first.check(s.first.v.Reap(ctx, s.dead(s.killed.node.v.node, s.killed.node.v.epoch)))
-	case "older":
-		s.order.HasOlder.Store(true)
 	case "purge":
 		n, err := s.first.v.Purge(ctx, "/", "q", "")
 		s.first.check(err)

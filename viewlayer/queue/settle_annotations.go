@@ -9,7 +9,6 @@ import (
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -86,7 +85,7 @@ func (d *Delivery) Origin(o message.Origin) message.Origin {
 // annotate plans to store the annotations of a message that is requeued in place. If memory is
 // short, the new annotations are dropped.
 func (h *Holder) annotate(q *Queue, at Position, added message.Table) {
-	if added.IsEmpty() || !h.v.store.AllHaveRevision(revision.Annotations) {
+	if added.IsEmpty() {
 		return
 	}
 	all := withAnnotations(q.annotationsAt(at), added)

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
@@ -31,8 +30,7 @@ func (h *Holder) delays(q *Queue, why Why, failed uint32) bool {
 		return r.delays(why)
 	}
 	_, fails := why.counters(0, 0)
-	// An older node would leave the waiting message out of the queue's counts and purges.
-	return h.backsOff && fails > 0 && claims.Failures(failed) >= backoffAfter && q.v.store.AllHaveRevision(revision.LinkQueues)
+	return h.backsOff && fails > 0 && claims.Failures(failed) >= backoffAfter
 }
 
 // backoff returns the milliseconds that a message waits after so many failures.

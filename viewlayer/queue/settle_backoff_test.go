@@ -105,18 +105,3 @@ func TestOnlyANewSubscriptionTakesADeliveryLimitFromAPolicy(t *testing.T) {
 		}
 	}
 }
-
-func TestTheDefaultsOfLinksWaitForOlderMembers(t *testing.T) {
-	t.Parallel()
-	c := newCrowd(t, "a")
-	c.order.HasOlder.Store(true)
-	s := c.nodes["a"]
-	s.declareFor(ForSubscription, "q", ArgSubscriptionExchange, "amq.topic")
-	s.publish("q", "bad")
-	h := s.holder("h")
-	h.BackOff()
-	s.returnFirst(h, Rejected, 10)
-	if q := s.find("q"); PurposeOf(q.Topic()) != "" || q.Delayed() != 0 {
-		t.Errorf("the purpose is %q, and %d messages wait", PurposeOf(q.Topic()), q.Delayed())
-	}
-}

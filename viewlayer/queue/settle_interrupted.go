@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
@@ -13,7 +12,7 @@ import (
 // interruption returns the bit to set for a message that is requeued for this reason. Kafka's share
 // groups count every delivery, and need none.
 func (q *Queue) interruption(why Why) uint32 {
-	if (why == TimedOut || why == NodeLost || why == BrokerClosed) && !isShare(q.t) && q.v.store.AllHaveRevision(revision.Interruptions) {
+	if (why == TimedOut || why == NodeLost || why == BrokerClosed) && !isShare(q.t) {
 		return claims.Interrupted
 	}
 	return 0

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -166,26 +165,6 @@ func TestBrokerDefaultAppliesToNewDurableQueues(t *testing.T) {
 		if got := s.find(name).Topic().AckPolicy; got != want {
 			t.Errorf("%s has the policy %v, want %v", name, got, want)
 		}
-	}
-}
-
-func TestSettingsWaitForTheUpgrade(t *testing.T) {
-	t.Parallel()
-	c := newCrowd(t, "n1")
-	s := c.nodes["n1"]
-	c.order.HasOlder.Store(true)
-	s.declare("q")
-	for name, value := range map[string]string{topic.ConfigAckPolicy: "until-read", topic.ConfigRetentionMillis: "1"} {
-		err := s.topics.Alter(t.Context(), s.find("q").Topic(), []topic.Change{{Op: topic.Set, Name: name, Value: value}})
-		if !errors.As(err, new(*topic.ConfigError)) {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-	if err := s.tryDeclare("new", "x-ack-policy", "retain"); !errors.As(err, new(*ArgumentError)) {
-		t.Errorf("a declaration: %v", err)
-	}
-	if created := s.createAs(topic.ImplicitKafka, "t", 1); created.Implicit != topic.Explicit {
-		t.Error("a topic has a mark that older nodes do not know")
 	}
 }
 

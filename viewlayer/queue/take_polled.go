@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -34,9 +33,6 @@ func (v *View) hasPolledKey(id topic.ID) bool {
 // storePolling writes the key of each newly polled queue, without waiting for the disk. After a
 // conflict, it is retried when the queue is next in use.
 func (v *View) storePolling(ctx context.Context, queues []*Queue) error {
-	if !v.store.AllHaveRevision(revision.PolledQueues) {
-		return nil
-	}
 	for len(queues) > 0 {
 		txn := logstore.Txn{Wait: logstore.Relaxed, MakesRoom: true}
 		for ; len(queues) > 0 && len(txn.Do) < pollsAtOnce; queues = queues[1:] {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 	"github.com/polylog-broker/polylog/viewlayer/queue/internal/schedule"
 )
@@ -41,7 +40,7 @@ func (q *Queue) fenceKey() string { return ofTopic(fencePrefix, q.t.ID) }
 
 // appendFence appends a change of the fence key, if other nodes may have range claims in flight.
 func (q *Queue) appendFence(ops []logstore.Op) []logstore.Op {
-	if !q.v.clustered || !q.v.store.AllHaveRevision(revision.Slides) {
+	if !q.v.clustered {
 		return ops
 	}
 	return append(ops, logstore.Put(q.fenceKey(), q.v.uniqueValue()))
@@ -71,7 +70,7 @@ func (q *Queue) planRangeClaim(ctx context.Context, part int, d demand) (reach i
 	r := q.ring(0)
 	competitors := int(r.All) - r.Self.Consumers
 	// If every preclaim succeeded, more of them would time out, and be delivered out of order.
-	if competitors == 0 && !s.hasLost || s.losses < lossesMax && slices.ContainsFunc(grants, grant.preclaims) || !q.v.store.CanSlide() {
+	if competitors == 0 && !s.hasLost || s.losses < lossesMax && slices.ContainsFunc(grants, grant.preclaims) || !q.v.store.IsFollowing() {
 		return 0
 	}
 	if fence, _ := q.v.store.Get(q.fenceKey()); !bytes.Equal(fence, s.fence) {
@@ -209,7 +208,7 @@ func (q *Queue) assignRange(part int, s *logstore.Slide, res *logstore.Result) {
 // consumers would get no more than their share of the backlog. With dealing, a backlog means that
 // no consumer is idle.
 func (q *Queue) needsNoTurn(consumers int64) bool {
-	if isShare(q.t) || !q.v.store.CanSlide() {
+	if isShare(q.t) || !q.v.store.IsFollowing() {
 		return false
 	}
 	waiting, _ := q.ready() // the take reports an error

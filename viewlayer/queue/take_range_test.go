@@ -132,21 +132,6 @@ func TestSlidingTakeStopsBeforeAnExpiredMessage(t *testing.T) {
 	}
 }
 
-func TestSlidingTakesAreOffBesideAnOlderNode(t *testing.T) {
-	t.Parallel()
-	w := newWorkers(t)
-	w.order.HasOlder.Store(true)
-	w.add(1, "a", "b", "c")
-	w.burst(30)
-	w.expectShares(3, 1, 1, 1)
-	w.first.check(w.first.find("q").Drop(t.Context(), Position{Offset: 9}))
-	for name, s := range w.nodes {
-		if s.v.Figures().Slid > 0 || s.store.Count(fencePrefix) > 0 {
-			t.Errorf("%s has slid, or has a fence key", name)
-		}
-	}
-}
-
 // overtakenOrder runs a function before each proposal.
 type overtakenOrder struct {
 	*logtest.Order

@@ -8,7 +8,6 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/keywatch"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -17,7 +16,7 @@ import (
 // preclaimed messages and removes the key (docs/internals/queues.md#recalling-claims).
 //
 // The requester removes its key after a timeout. Another requester must not mistake that for a
-// reply, so the key ends with recallSeparator and a unique value once all nodes support this.
+// reply, so the key ends with recallSeparator and a unique value.
 
 const (
 	recallPrefix = "recall/"
@@ -36,7 +35,7 @@ const (
 // and returns those that did not reply. The caller must not hold the taking lock.
 func (q *Queue) recall(ctx context.Context, holders ...Holding) (silent []string, err error) {
 	v := q.v
-	if !v.clustered || !v.store.AllHaveRevision(revision.Recalls) { // an older node would not answer
+	if !v.clustered {
 		return nil, nil
 	}
 	if err := v.catchUp(ctx); err != nil {
@@ -54,11 +53,10 @@ func (q *Queue) recall(ctx context.Context, holders ...Holding) (silent []string
 	if len(nodes) == 0 {
 		return nil, nil
 	}
-	value, suffix := v.uniqueValue(), ""
-	if v.store.AllHaveRevision(revision.Dealing) {
-		suffix = recallSeparator + string(value)
+	value := v.uniqueValue()
+	keyFor := func(node string) string {
+		return ofTopic(recallPrefix, q.t.ID) + node + recallSeparator + string(value)
 	}
-	keyFor := func(node string) string { return ofTopic(recallPrefix, q.t.ID) + node + suffix }
 	ask, withdraw := logstore.Txn{Wait: logstore.Relaxed, MakesRoom: true}, logstore.Txn{}
 	for _, node := range nodes {
 		ask.Do = append(ask.Do, logstore.Put(keyFor(node), value))

@@ -11,7 +11,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
 	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/logstore/record"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/packtest"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -167,19 +166,10 @@ func TestAnUploadHoldsUpNoPublisherOfALimitedQueue(t *testing.T) {
 	})
 }
 
-// orderAt is an order whose oldest member has a given revision.
-type orderAt struct {
-	*logtest.Order
-	revision int
-}
-
-func (o orderAt) LowestRevision() int { return o.revision }
-
-func TestDirectWritesNeedABucketAndUpgradedMembers(t *testing.T) {
+func TestDirectWritesNeedABucket(t *testing.T) {
 	t.Parallel()
 	for reason, o := range map[string]logstore.Options{
-		"":         {Bucket: buckettest.NewMemory(), Sequencer: orderAt{logtest.New(), revision.Stubs}},
-		"upgrade":  {Bucket: buckettest.NewMemory(), Sequencer: orderAt{logtest.New(), revision.Stubs - 1}},
+		"":         {Bucket: buckettest.NewMemory(), Sequencer: logtest.New()},
 		"tier.url": {},
 	} {
 		s, errs := newStandOn(t, o), map[string]error{}

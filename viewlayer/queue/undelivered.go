@@ -11,7 +11,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/record"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -160,7 +159,7 @@ func (k *keeper) mayWarn(l *loglimit.Limiter) bool { return l.Due(k.v.now(), mil
 // mayKeep reports whether undelivered messages are kept at present.
 func (k *keeper) mayKeep() bool {
 	return k.Time > 0 && k.v.now().UnixMilli() >= k.pausedUntil.Load() &&
-		k.v.store.AllHaveRevision(revision.Undelivered) && !k.v.store.Room().Alarm
+		!k.v.store.Room().Alarm
 }
 
 // pause stops keeping messages for keepingPause, so that a full disk does not block settlements.

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -36,7 +35,7 @@ type afterRestore struct {
 // Shortly after a restore, it changes the route to __undelivered and reports true.
 func (v *View) KeepUnroutable(ctx context.Context, namespace string, m *message.Published, to *exchange.Route) bool {
 	k := &v.keeping
-	if k.UnroutableUntil.IsZero() || !v.now().Before(k.UnroutableUntil) || !k.mayKeep() || !v.store.AllHaveRevision(revision.OffsetGaps) {
+	if k.UnroutableUntil.IsZero() || !v.now().Before(k.UnroutableUntil) || !k.mayKeep() {
 		return false
 	}
 	name := string(m.Exchange)

@@ -12,8 +12,6 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 // Options configure a Table. Only PublishDelay is optional.
@@ -104,15 +102,9 @@ func Check(e Entity, changes []Change) error {
 // entitiesMax limits the number of entities, because every node rereads all quotas after a change.
 const entitiesMax = 10_000
 
-// ErrNotUpgraded refuses a change that some nodes would ignore.
-var ErrNotUpgraded = errors.New("quotas can be set once " + upgrade.Members)
-
 // Alter changes the rates of an entity durably, and atomically. Meters see the change after
 // Refresh.
 func (t *Table) Alter(ctx context.Context, e Entity, changes []Change) error {
-	if err := upgrade.Check(t.opts.Store, revision.Quotas, ErrNotUpgraded); err != nil {
-		return err
-	}
 	if err := Check(e, changes); err != nil {
 		return err
 	}

@@ -3,8 +3,6 @@ package schema
 import (
 	"errors"
 	"fmt"
-
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 // Code is an error code of Confluent's registry. Clients depend on these numbers.
@@ -50,9 +48,6 @@ func Is(err error, code Code) bool {
 	refusal, ok := errors.AsType[*Error](err)
 	return ok && refusal.Code == code
 }
-
-// ErrNotUpgraded refuses a change while an older node, which knows no schemas, is in the cluster.
-var ErrNotUpgraded = Refuse(NotPermitted, "schemas can be stored once %s", upgrade.Members)
 
 func noSubject(subject string) error {
 	return Refuse(NoSubject, "the subject '%s' is not found", subject)

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 )
 
@@ -31,9 +29,6 @@ type Assumed struct {
 
 // Foresee is a dry run of Import that assumes the given versions to be imported.
 func (v Vhost) Foresee(ctx context.Context, x Version, s Schema, assumed []Assumed) (isNew bool, err error) {
-	if err := upgrade.Check(v.r.Store, revision.Schemas, ErrNotUpgraded); err != nil {
-		return false, err
-	}
 	v.assumed = &assumed
 	return (&change{Vhost: v}).copyVersion(ctx, x, s)
 }
@@ -95,7 +90,7 @@ var guidForm = regexp.MustCompile(`^([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})?
 
 // importVersion is idempotent. It never changes the meaning of an ID, a GUID or a version.
 func (c *change) importVersion(subject string, s *Schema, parsed format.Schema, wanted int) (Version, error) {
-	if err := c.checkFlaw(s, parsed, true); err != nil {
+	if err := checkFlaw(s, parsed, true); err != nil {
 		return Version{}, err
 	}
 	if s.GUID = strings.ToLower(s.GUID); s.ID <= 0 || s.ID > numberMax || !guidForm.MatchString(s.GUID) {

@@ -11,8 +11,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format/avro"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format/jsonschema"
@@ -64,15 +62,10 @@ func (v Vhost) prepare(ctx context.Context, s *Schema) (parsed format.Schema, er
 	return parsed, nil
 }
 
-// checkFlaw rejects a flawed schema if only an import may store it, or if another cluster member
-// could not parse it.
-func (v Vhost) checkFlaw(s *Schema, parsed format.Schema, isImport bool) error {
-	switch flaw := parsed.Flaw(); {
-	case flaw == nil:
-	case flaw.IsGrave && !isImport:
+// checkFlaw rejects a flawed schema if only an import may store it.
+func checkFlaw(s *Schema, parsed format.Schema, isImport bool) error {
+	if flaw := parsed.Flaw(); flaw != nil && flaw.IsGrave && !isImport {
 		return Refuse(InvalidSchema, "invalid %s schema: %v", s.Type, flaw.Reason)
-	case !v.r.Store.AllHaveRevision(revision.FlawedSchemas):
-		return Refuse(InvalidSchema, "this %s schema can be registered once %s: %v", s.Type, upgrade.Obstacle(v.r.Store, revision.FlawedSchemas), flaw.Reason)
 	}
 	return nil
 }

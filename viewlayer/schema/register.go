@@ -14,8 +14,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 )
@@ -49,9 +47,6 @@ func (c *change) remove(key string) {
 // change calls plan, and commits its operations durably unless the registry has changed meanwhile.
 // In that case it starts again. In a cluster it returns once the other nodes have the change too.
 func (v Vhost) change(ctx context.Context, plan func(*change) error) error {
-	if err := upgrade.Check(v.r.Store, revision.Schemas, ErrNotUpgraded); err != nil {
-		return err
-	}
 	var seq uint64
 	err := update.Run(ctx, v.r.Store, update.CallerCaughtUp, func() (err error) {
 		seq, err = v.try(ctx, plan)
@@ -141,7 +136,7 @@ func (c *change) register(ctx context.Context, subject string, s Schema, wanted 
 	case wanted > 0 && wanted != next:
 		return Version{}, Refuse(InvalidSchema, "the next version of the subject is %d, and not %d", next, wanted)
 	}
-	if err := cmp.Or(ctx.Err(), c.checkFlaw(&s, parsed, false)); err != nil {
+	if err := cmp.Or(ctx.Err(), checkFlaw(&s, parsed, false)); err != nil {
 		return Version{}, err
 	}
 	if problems, err := c.compare(ctx, subject, &s, parsed, live); err != nil {
@@ -238,7 +233,7 @@ func (v Vhost) Compare(ctx context.Context, subject string, s Schema, against in
 	if _, isThere := v.newestEqual(ctx, versions, &s, parsed); isThere {
 		return nil, nil
 	}
-	if err := v.checkFlaw(&s, parsed, false); err != nil {
+	if err := checkFlaw(&s, parsed, false); err != nil {
 		return nil, err
 	}
 	return v.compare(ctx, subject, &s, parsed, versions)

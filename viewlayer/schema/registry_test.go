@@ -263,8 +263,3 @@ func TestNodesNeverGiveAnIDTwice(t *testing.T) {
 		}
 	}
 }
-
-func TestRegistryWaitsForItsRevision(t *testing.T) {
-	t.Parallel()
-	open(t, logstore.Options{Downgradable: true}).refuses(NotPermitted, "s", avroRecord(""))
-}

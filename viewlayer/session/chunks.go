@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // A session or group with many cursors stores them in chunks. Each chunk is one key for a range of
@@ -22,7 +21,7 @@ func chunkOf(sh logstore.Shard) chunk { return chunk(sh / chunkShards) }
 func (c chunk) part() string { return chunkPart + sortable(int64(c)) }
 
 func (v *View) needsChunks(cursors int) bool {
-	return cursors > chunkShards && v.store.AllHaveRevision(revision.CursorChunks)
+	return cursors > chunkShards
 }
 
 // chunkCursors holds the positions of one chunk, and encodes them. It avoids a map, because a full

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/logtest"
 	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
@@ -146,40 +145,6 @@ func TestReturningSessionsReadOnlyWhereTheirFiltersMatch(t *testing.T) {
 		}
 		time.Sleep(2 * maintainEvery)
 		expect(t, "filters in indexes when no session is offline", n.indexes.filterCount(), "0")
-	})
-}
-
-func TestCursorsThatAnOlderNodeCanReadAreSplitAfterTheUpgrade(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 3, nil)
-		order, n := c.order.(*logtest.Order), c.nodes[0]
-		order.HasOlder.Store(true)
-		source := n.connect("source", 0, 0)
-		source.publish(fleet(0, 100)...)
-		filters := []string{"+/x", "$share/h/+/x"}
-		for _, filter := range filters {
-			subscriber := n.connect(filter, Forever, 0)
-			subscriber.subscribe(Subscription{Filter: filter, QoS: 1})
-			source.publish(reading("device1/x", 1, 1))
-			subscriber.drain()
-			subscriber.close()
-		}
-		chunks := func() (own, shared bool) {
-			return n.anyUnder(sessionID(scoped("/", filters[0])).key(chunkPart)),
-				n.anyUnder(filter{"h", "+/x"}.group("/").key(chunkPart))
-		}
-		expect(t, "chunks beside an older node", fmt.Sprint(chunks()), "false false")
-		order.HasOlder.Store(false)
-		for _, want := range []string{"[1 2] [2]", "[2] [2]"} {
-			source.publish(reading("device1/x", 2, 1))
-			own, member := c.nodes[1].connect(filters[0], Forever, 0), c.nodes[2].connect(filters[1], Forever, 0)
-			expect(t, "the messages", fmt.Sprint(own.drain(), member.drain()), want)
-			own.close()
-			member.close()
-		}
-		synctest.Wait()
-		expect(t, "chunks", fmt.Sprint(chunks()), "true true")
 	})
 }
 

@@ -23,10 +23,9 @@ func (k *foldedKey) fields(c *codec) {
 }
 
 // fold copies the keys that only the session's owner reads into h, as many as fit, and returns the
-// operations that remove them. It folds nothing while the cluster has an older node, which would
-// lose the keys.
+// operations that remove them.
 func (v *View) fold(id sessionID, h *header) (ops []logstore.Op) {
-	if len(h.folded) > 0 || !v.store.AllUpgraded() {
+	if len(h.folded) > 0 {
 		return nil
 	}
 	capacity := foldedMax

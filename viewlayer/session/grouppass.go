@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
@@ -49,7 +48,7 @@ type passSearch struct {
 
 // mayPass reports whether the assignment lets QoS 0 messages overtake.
 func (a *assignment) mayPass() bool {
-	return len(a.open) == 0 && len(a.full) > 0 && a.g.v.store.AllHaveRevision(revision.SharedPassing)
+	return len(a.open) == 0 && len(a.full) > 0
 }
 
 // takePassing searches one page for QoS 0 messages, and assigns them to members with full windows.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/audit"
 )
@@ -18,7 +17,7 @@ import (
 // is none to store, the operation removes the old one.
 func (s *Session) identityOp() logstore.Op {
 	key := s.id.key(identityPart)
-	if s.v.opts.Access == nil || s.principal.Name() == "" || !s.v.store.AllHaveRevision(revision.SessionIdentity) {
+	if s.v.opts.Access == nil || s.principal.Name() == "" {
 		return logstore.Remove(key)
 	}
 	value, _ := json.Marshal(s.principal.Identity()) // cannot fail: it has only strings and a token's expiry

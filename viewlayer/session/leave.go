@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // A group and its backlog are deleted with its last member. A client that switches from a shared
@@ -28,7 +27,7 @@ func (v *View) groupPositions(id groupID) (cursors positions, err error) {
 // if a subscription that the session keeps may match them.
 func (s *Session) backlogToKeep(sub *subscription, removed map[string]*subscription) (ends positions, _ error) {
 	v := s.v
-	if sub.share == "" || !v.store.AllHaveRevision(revision.SharedLeaving) || !s.hasSuccessor(sub, removed) {
+	if sub.share == "" || !s.hasSuccessor(sub, removed) {
 		return nil, nil
 	}
 	cursors, err := v.groupPositions(sub.group(s.id.namespace()))

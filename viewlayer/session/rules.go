@@ -8,8 +8,6 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/keywatch"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -106,17 +104,11 @@ func (v *View) rules() (*ruleSet, error) {
 	return rs, nil
 }
 
-// storeRules writes this node's configured rules to the log, unless the cluster has an older node.
+// storeRules writes this node's configured rules to the log.
 func (v *View) storeRules() error {
 	old, err := v.rules()
 	if err != nil || slices.Equal(old.current, v.opts.Rules) {
 		return err
-	}
-	if obstacle := upgrade.Obstacle(v.store, revision.MQTTRules); obstacle != "" {
-		if !v.rulesWait.Swap(true) {
-			v.opts.log.Warnf("mqtt.rules take effect once %s", obstacle)
-		}
-		return nil
 	}
 	rs, err := v.nextRules(old)
 	if err == nil {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // In a cluster, the node that sees a message first would always get it. A group therefore has a key
@@ -51,7 +50,7 @@ type turns struct {
 // readTurns returns nil if the group's nodes take no turns.
 func (g *group) readTurns() *turns {
 	v := g.v
-	if !v.store.IsFollowing() || !v.store.AllHaveRevision(revision.SharedTurns) {
+	if !v.store.IsFollowing() {
 		return nil
 	}
 	ts := &turns{g: g}

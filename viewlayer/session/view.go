@@ -100,7 +100,6 @@ type View struct {
 
 	readingRules sync.Mutex
 	lastRules    atomic.Pointer[ruleSet]
-	rulesWait    atomic.Bool // it was logged that the rules wait for an upgrade
 	advice       topicAdvice
 
 	rightsChanges rightsChanges

@@ -11,8 +11,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/bucket/pieces"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 // IncompleteError means that a bucket lacks objects or packs that have live records of the log.
@@ -69,9 +67,6 @@ const adoptionGap = 1_000_000
 // Without force, the error is an *IncompleteError if objects are missing, since the bucket may then
 // be the wrong one.
 func (o *Owner) Adopt(ctx context.Context, force bool) error {
-	if err := upgrade.Check(o.store, revision.Tiers, ErrNotUpgraded); err != nil {
-		return err
-	}
 	needed, err := findNeeds(ctx, o.store)
 	if err != nil {
 		return err

@@ -12,8 +12,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/bucket/bucketretry"
 	"github.com/polylog-broker/polylog/logstore/logging"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 	"github.com/polylog-broker/polylog/viewlayer/internal/waitlock"
 )
@@ -24,18 +22,11 @@ var (
 	// ErrNoRound means that the leader has not written to the bucket yet.
 	ErrNoRound = errors.New("the bucket has no data from this broker yet")
 
-	// ErrNotUpgraded means that this log may be read by a release without bucket support.
-	ErrNotUpgraded = errors.New("the bucket cannot be used until " + upgrade.Members)
-
 	errOtherBucket = errors.New("this is not the bucket that the broker has used before")
 )
 
 // notOwnerPause is how soon a copy checks again whether it has been adopted.
 const notOwnerPause = 5 * time.Second
-
-// upgradePause is how soon the leader checks again whether all members have joined and are
-// upgraded.
-const upgradePause = 250 * time.Millisecond
 
 // OwnerOptions are the settings of an Owner. Cluster, Now and Token are required.
 type OwnerOptions struct {
@@ -146,9 +137,6 @@ func (o *Owner) note(err error) {
 
 // compare reads both rounds. m is empty if the bucket has none and this log may write the first.
 func (o *Owner) compare(ctx context.Context) (r round, m mark, err error) {
-	if err := upgrade.Check(o.store, revision.Tiers, ErrNotUpgraded); err != nil {
-		return r, m, err
-	}
 	if AwaitsAdoption(o.store) {
 		return r, m, errUnadopted
 	}
@@ -257,7 +245,7 @@ func (o *Owner) Probe(ctx context.Context) error {
 // owns the bucket.
 func (o *Owner) Look(ctx context.Context) error {
 	r, m, err := o.compare(ctx)
-	if last := o.Status().Trouble; err == nil && (m.Token == "" || m.Token != r.Token) && !errors.Is(last, ErrNotUpgraded) {
+	if last := o.Status().Trouble; err == nil && (m.Token == "" || m.Token != r.Token) {
 		err = last // the leader knows why it could not write
 	}
 	if err == nil && m.Token == "" {

@@ -292,23 +292,6 @@ func TestLookKnowsThatTheBucketRefusesWrites(t *testing.T) {
 	s.must(c.Look(t.Context()))
 }
 
-func TestBucketWaitsForTheUpgrade(t *testing.T) {
-	s := newSite(t)
-	store, err := logstore.Open(logstore.Options{Dir: t.TempDir(), Bucket: s.bucket, Sync: logstore.SyncOS, Downgradable: true})
-	s.must(err)
-	defer store.Close()
-	o := NewOwner(store, OwnerOptions{Cluster: "id", Now: time.Now, Token: rand.Text})
-	_, snapshotErr := o.TakeSnapshot(t.Context(), noProgress)
-	for i, err := range []error{snapshotErr, o.Adopt(t.Context(), true), o.Look(t.Context())} {
-		if !errors.Is(err, ErrNotUpgraded) {
-			t.Errorf("call %d: %v", i, err)
-		}
-	}
-	if _, err := o.Sweep(t.Context()); err != nil || len(s.contents("")) > 0 {
-		t.Errorf("the sweep ends with %v, and the bucket has %v", err, s.contents(""))
-	}
-}
-
 func TestOwnerOutlastsAFaultyBucket(t *testing.T) {
 	s := newSite(t)
 	c := s.newLog()

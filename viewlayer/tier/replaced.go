@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 const (
@@ -48,7 +47,7 @@ func (o *Owner) isCopied(r round) bool {
 
 // storeReplaced records the result of comparing r with the bucket, unless the round has changed.
 func (o *Owner) storeReplaced(ctx context.Context, r round, isReplaced bool) {
-	if isReplaced == o.IsReplaced() || isReplaced && !o.store.AllHaveRevision(revision.OffsetGaps) {
+	if isReplaced == o.IsReplaced() {
 		return
 	}
 	t := logstore.Txn{Do: []logstore.Op{logstore.Remove(replacedKey)}, MakesRoom: true}

@@ -15,7 +15,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/bucket/pieces"
 	"github.com/polylog-broker/polylog/logstore/budget"
-	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 const (
@@ -23,7 +22,7 @@ const (
 	// A key made of damagedPrefix and a digest marks a piece that a check has found damaged.
 	damagedPrefix = "tier/damaged/"
 	// Snapshots are incremental if their interval is shorter than this. With a longer one, that
-	// would save little, and older releases could not restore them.
+	// would save little.
 	incrementalBelow = 5 * time.Minute
 	// pieceGrace is how long a piece of incremental snapshots stays after the last list that names
 	// it, so that a download can finish.
@@ -77,8 +76,6 @@ func (o *Owner) SnapshotIfDue(ctx context.Context) (next time.Duration, err erro
 	}
 	if _, err = o.takeSnapshot(ctx, func(int64, int64) {}); errors.Is(err, ErrNotOwner) {
 		return notOwnerPause, nil
-	} else if errors.Is(err, ErrNotUpgraded) {
-		return upgradePause, nil
 	}
 	return 0, err
 }
@@ -220,7 +217,7 @@ func (a *attempt) isListed(sum string, size int64) bool {
 }
 
 func (o *Owner) isIncremental() bool {
-	return 0 < o.opts.SnapshotInterval && o.opts.SnapshotInterval < incrementalBelow && o.store.AllHaveRevision(revision.Increments)
+	return 0 < o.opts.SnapshotInterval && o.opts.SnapshotInterval < incrementalBelow
 }
 
 func (a *attempt) uploadFiles(ctx context.Context) (*Snapshot, error) {

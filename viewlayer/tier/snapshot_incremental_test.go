@@ -3,7 +3,6 @@ package tier
 import (
 	"fmt"
 	"maps"
-	"slices"
 	"testing"
 	"time"
 
@@ -11,7 +10,6 @@ import (
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/bucket/buckettest"
 	"github.com/polylog-broker/polylog/logstore/bucket/pieces"
-	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // newFrequentLog returns a log with a snapshot interval of a second.
@@ -47,17 +45,6 @@ func TestFrequentSnapshotsUploadLessThanThreeTimesTheTraffic(t *testing.T) {
 	}
 	if _, records := s.restore(last); records != seconds*recordsEach {
 		t.Errorf("%d records are restored", records)
-	}
-}
-
-func TestAPinnedLogWritesListsThatOlderReleasesRead(t *testing.T) {
-	s := newSite(t)
-	c, _ := s.newFrequentLog(logstore.Options{SegmentBytes: 1 << 20, PinnedRevision: revision.Increments - 1})
-	for range 3 {
-		c.write(1)
-		if files := c.snapshot().Files; slices.ContainsFunc(files, func(f snapshotFile) bool { return len(f.Pieces) > 1 }) {
-			t.Fatalf("the list has %+v", files)
-		}
 	}
 }
 

@@ -51,8 +51,6 @@ func (o *Owner) Sweep(ctx context.Context) (next time.Duration, err error) {
 	if errors.Is(err, ErrNotOwner) {
 		o.noteSweep(nil)
 		return notOwnerPause, nil
-	} else if errors.Is(err, ErrNotUpgraded) {
-		return upgradePause, nil
 	}
 	o.noteSweep(err)
 	next = min(max(o.opts.Keep/2, time.Second), sweepInterval)

@@ -6,11 +6,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
-	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 func captureSpec(name string, settings ...string) Spec {
@@ -104,18 +99,5 @@ func TestCaptureRejectsUnsafeSettings(t *testing.T) {
 	}
 	if _, err := ParseConfig(map[string]string{ConfigCaptureKeys: "a"}); !isA[*ConfigError](err) {
 		t.Errorf("capture.keys alone: %v", err)
-	}
-}
-
-func TestCaptureRequiresItsRevision(t *testing.T) {
-	t.Parallel()
-	s, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), PinnedRevision: revision.Captures - 1})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
-	_, err = openCatalog(s, time.Now).Create(t.Context(), captureSpec("all"))
-	if !isA[*ConfigError](err) || !strings.Contains(err.Error(), upgrade.Obstacle(s, revision.Captures)) {
-		t.Errorf("got %v", err)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"strconv"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -19,10 +18,9 @@ import (
 // adoptableKey holds the time in Unix milliseconds from which MQTT's topics are not exempt.
 const adoptableKey = "adoptable-since"
 
-// noteAdoptable stores adoptableKey if it is missing and all members can adopt topics. It is called
-// before MQTT creates a topic.
+// noteAdoptable stores adoptableKey if it is missing. It is called before MQTT creates a topic.
 func (c *Catalog) noteAdoptable(ctx context.Context) error {
-	if _, noted := c.store.Get(adoptableKey); noted || !c.store.AllHaveRevision(revision.AdoptingCreation) {
+	if _, noted := c.store.Get(adoptableKey); noted {
 		return nil
 	}
 	_, err := c.store.Commit(ctx, logstore.Txn{

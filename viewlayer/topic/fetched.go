@@ -39,10 +39,7 @@ func (c *Catalog) NoteFetch(ctx context.Context, t *Topic) {
 }
 
 func (c *Catalog) notesFetches(t *Topic) bool {
-	if t.Implicit != Explicit {
-		return c.store.AllHaveRevision(revision.SortedAdoption)
-	}
-	return c.isPairedTopic(t)
+	return t.Implicit != Explicit || c.isPairedTopic(t)
 }
 
 func (c *Catalog) isPairedTopic(t *Topic) bool {

@@ -5,8 +5,6 @@ import (
 	"fmt"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 // GrowthError means that a topic already has at least the requested number of partitions.
@@ -51,10 +49,6 @@ func (c *Catalog) CheckGrowth(t *Topic, partitions int) error {
 		return fixed("a stream has one partition")
 	case t.MovedTo != "" && partitions > MovedPartitionsMax:
 		return fixed(fmt.Sprintf("a moved queue has at most %d", MovedPartitionsMax))
-	case !c.store.AllHaveRevision(revision.QueuePartitions): // an older node would keep using the partitions that it knows
-		return fixed("that is possible once " + upgrade.Obstacle(c.store, revision.QueuePartitions))
-	case t.Priorities != nil && !c.store.AllHaveRevision(revision.QuorumGrowth):
-		return fixed("that is possible once " + upgrade.Obstacle(c.store, revision.QuorumGrowth))
 	}
 	return nil
 }

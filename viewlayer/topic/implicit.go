@@ -63,7 +63,6 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	if err := s.check(); err != nil {
 		return nil, err
 	}
-	c.omitNotes(&s)
 	s.ExpectsReaders = c.MarksReaders() // a consumer without a group may be waiting for the first record
 	adopted := s.topic()
 	adopted.keepNotes(t, overridden)
@@ -108,9 +107,6 @@ func (t *Topic) overriddenLimits(s *Spec) map[string]string {
 	limits := map[string]string{}
 	for _, name := range []string{ConfigRetentionMillis, ConfigRetentionBytes} {
 		value, isSet := s.Config[name]
-		if value == "-1" && t.hasSource && !t.recordsSources() {
-			continue // the limit may just be a default of the import's source broker
-		}
 		isKept := t.IsDeletedQueue() && t.Config[name] != "" && !t.notes.Sources[name].Inherited
 		if isSet && s.Arguments != nil && (isKept || t.IsExplicit(name)) {
 			limits[name] = value

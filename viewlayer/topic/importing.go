@@ -6,8 +6,6 @@ import (
 	"fmt"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 // An import copies records from another broker to the offsets that they had there. Its keys outlive
@@ -50,14 +48,6 @@ func (t *Topic) HasWayBack() bool {
 	return t.WasImported() && c != nil && c.hasWayBack != nil && c.hasWayBack(t.Namespace, c.ImportSource(t))
 }
 
-// CanImport returns an *ImportError if an older member of the cluster would ignore an import.
-func (c *Catalog) CanImport(name string) error {
-	if obstacle := upgrade.Obstacle(c.store, revision.Imports); obstacle != "" {
-		return &ImportError{name, "can be imported once " + obstacle}
-	}
-	return nil
-}
-
 // CheckImport returns an *ImportError unless a topic is unused, or was imported from this source.
 func (c *Catalog) CheckImport(t *Topic, source string) error {
 	switch earlier := c.ImportSource(t); {
@@ -79,7 +69,7 @@ func (c *Catalog) CheckImport(t *Topic, source string) error {
 			return &ImportError{t.Name, "exists here, and has had other records"}
 		}
 	}
-	return c.CanImport(t.Name)
+	return nil
 }
 
 // BeginImport closes an unused topic to all other writers, durably. It does nothing if the topic is

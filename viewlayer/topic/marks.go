@@ -1,15 +1,14 @@
 package topic
 
 // Marks are facts about a topic that only the broker sets. They are stored among the settings,
-// under names that no setting has, so that the format of a topic's value stays the same. They are
-// written only when all members of a cluster have revision 2.
+// under names that no setting has, so that the format of a topic's value stays the same.
 const (
 	markAdopted       = ".adopted"
 	markImplicit      = ".implicit"
 	markPolicyChanged = ".policy-changed"
 	markMovedTo       = ".moved-to"
-	markImporting     = ".importing"   // needs revision 3
-	markUndelivered   = ".undelivered" // needs revision 5
+	markImporting     = ".importing"
+	markUndelivered   = ".undelivered"
 )
 
 func (t *Topic) marks() map[string]string {

@@ -105,7 +105,7 @@ func (t *Topic) Grown() *Topic {
 
 // PriorityShard returns the shard for a message to a topic with Priorities; a negative priority
 // stands for none. The first call for a priority without a partition commits a transaction that
-// adds one. If that fails, or a cluster node is not upgraded, the message goes to the nearest
+// adds one. If that fails, the message goes to the nearest
 // priority's partition. Any error is left to the append that follows.
 func (t *Topic) PriorityShard(priority int) logstore.Shard {
 	level := t.levelOf(priority)
@@ -133,9 +133,6 @@ func (c *Catalog) AddPriority(t *Topic, priority int) error {
 func (c *Catalog) addPriority(t *Topic, level uint8) error {
 	ctx := context.Background()
 	return update.Run(ctx, c.store, update.CallerCaughtUp, func() (err error) {
-		if !c.store.AllUpgraded() {
-			return nil
-		}
 		if t, err = c.Current(t); err != nil || t.Priorities == nil || slices.Contains(t.Priorities.Of, level) {
 			return err
 		}

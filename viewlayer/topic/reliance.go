@@ -9,7 +9,6 @@ import (
 	"sync"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 )
 
@@ -99,12 +98,8 @@ func (c *Catalog) StoreReliances(ctx context.Context) error {
 	return errors.Join(c.storeNotedFetches(ctx), c.storeNotedSearches(ctx))
 }
 
-// storeMarks marks topics as lasting, and skips deleted topics. It does nothing until every member
-// of the cluster can read the mark.
+// storeMarks marks topics as lasting, and skips deleted topics.
 func (c *Catalog) storeMarks(ctx context.Context, topics []*Topic) error {
-	if !c.store.AllHaveRevision(revision.ImplicitTopics) {
-		return nil
-	}
 	return update.Run(ctx, c.store, update.CallerCaughtUp, func() error {
 		txn := logstore.Txn{Wait: logstore.Relaxed, MakesRoom: true}
 		var unmarked []*Topic

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"strconv"
 	"strings"
-
-	"github.com/polylog-broker/polylog/logstore/revision"
 )
 
 // Names of the settings that validate a topic's records against a schema.
@@ -56,14 +54,6 @@ var schemaSettings = []Setting{
 	{Name: configKeyValidation, Values: booleans, Default: "false", About: "Whether each key must reference a version of the subject TOPIC-key."},
 	{Name: configValueStrategy, Values: strategies, Default: topicNameStrategy, About: "The subject name strategy for values. Only the default is supported."},
 	{Name: configKeyStrategy, Values: strategies, Default: topicNameStrategy, About: "The subject name strategy for keys. Only the default is supported."},
-}
-
-// SchemaRevision returns the revision that all members of a cluster need for a setting of schemas.
-func SchemaRevision(name string) int {
-	if name == ConfigSchemaVersion || name == ConfigSchemaFormats {
-		return revision.SchemaPins
-	}
-	return revision.Schemas
 }
 
 // IsSchemaSetting reports whether a setting concerns schemas.

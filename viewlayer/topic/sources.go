@@ -1,13 +1,9 @@
 package topic
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
-
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 // Terraform and topic operators remove each setting that Kafka reports as the topic's own and that
@@ -39,12 +35,6 @@ var retentionSettings = []string{
 	ConfigRetentionMillis, ConfigRetentionBytes, ConfigCleanupPolicy, ConfigDeleteRetention, ConfigMinCompactionLag,
 }
 
-// recordsSources reports whether the cluster can note that a Kafka client has set a setting.
-func (t *Topic) recordsSources() bool {
-	c := t.Catalog()
-	return c == nil || c.store.AllHaveRevision(revision.SettingSources)
-}
-
 // IsExplicit reports whether Kafka clients see a setting as the topic's own. The other settings in
 // Config are inherited.
 func (t *Topic) IsExplicit(name string) bool {
@@ -54,8 +44,7 @@ func (t *Topic) IsExplicit(name string) bool {
 	if s, noted := t.notes.Sources[name]; noted {
 		return s.Explicit
 	}
-	// While sources cannot be recorded, a tool would set an inherited setting again on each run.
-	return !t.recordsSources() || !t.inheritsByRule(name)
+	return !t.inheritsByRule(name)
 }
 
 func (t *Topic) inheritsByRule(name string) bool {
@@ -67,27 +56,10 @@ func (t *Topic) inheritsByRule(name string) bool {
 func (t *Topic) keepInherited(before *Topic, changes []Change) {
 	for name := range t.OwnConfig() {
 		_, noted := t.notes.Sources[name]
-		if !noted && t.recordsSources() && before.inheritsByRule(name) && !t.inheritsByRule(name) && !namesSetting(changes, name) {
+		if !noted && before.inheritsByRule(name) && !t.inheritsByRule(name) && !namesSetting(changes, name) {
 			t.notes.Sources[name] = source{Inherited: true}
 		}
 	}
-}
-
-// checkKafkaResets protects the retention of queues, streams and imported topics while the cluster
-// cannot record sources. A tool then sees that retention as the topic's own, and would remove it.
-func (c *Catalog) checkKafkaResets(t *Topic, changes []Change) error {
-	if t.recordsSources() || !t.IsDeclared() && !t.hasSource {
-		return nil
-	}
-	for _, change := range changes {
-		_, noted := t.notes.Sources[change.Name]
-		if change.Op == Reset && !noted && t.IsExplicit(change.Name) && slices.Contains(retentionSettings, change.Name) {
-			return &ConfigError{change.Name, t.Config[change.Name], "it may come from an import or a declaration, and removing it " +
-				"could delete records; set a value or use 'polylog topic set -reset'. Removing it through Kafka works once " +
-				upgrade.Obstacle(c.store, revision.SettingSources)}
-		}
-	}
-	return nil
 }
 
 // Inherited returns the value that a setting has without its explicit value. ok is false if the
@@ -117,16 +89,7 @@ func (t *Topic) reset(config map[string]string, name string) {
 // AlterByKafka is Alter for a Kafka client. The settings that it sets become explicit. The
 // omitted ones keep their values but become inherited, so that the client finds no difference.
 func (c *Catalog) AlterByKafka(ctx context.Context, t *Topic, changes []Change, omitted ...string) error {
-	if err := c.checkKafkaResets(t, changes); err != nil {
-		return err
-	}
 	return c.alter(ctx, t, changes, true, omitted)
-}
-
-// ValidateByKafka returns the error that AlterByKafka would return for invalid changes.
-func (c *Catalog) ValidateByKafka(t *Topic, changes []Change) error {
-	_, err := c.Validate(t, changes)
-	return cmp.Or(c.checkKafkaResets(t, changes), err)
 }
 
 // notesAfter returns the topic's notes after changes that result in the settings config.
@@ -150,7 +113,7 @@ func (t *Topic) notesAfter(changes []Change, config map[string]string, byKafka b
 			s.Explicit = false // Fallback stays, or a repeated request would shorten the retention
 		case c.Op == Reset, !byKafka && wasSet && after != before:
 			s = source{}
-		case byKafka && !s.Explicit && t.recordsSources():
+		case byKafka && !s.Explicit:
 			s.Explicit, s.Inherited = true, false
 			// A client that repeats a value set by a command takes ownership of the setting. A queue's value
 			// may come from an argument that its application still declares.
@@ -166,11 +129,8 @@ func (t *Topic) notesAfter(changes []Change, config map[string]string, byKafka b
 
 // NoteImport records how the source broker describes a topic, durably: its replication factor, the
 // settings that it sets explicitly, and the defaults that it inherits. It changes no value, so the
-// import calls Alter afterwards. Before revision.SettingSources it returns an *ImportError.
+// import calls Alter afterwards.
 func (c *Catalog) NoteImport(ctx context.Context, t *Topic, factor int, explicit []string, defaults map[string]string) error {
-	if !t.recordsSources() {
-		return &ImportError{t.Name, "cannot record its source's defaults during an upgrade"}
-	}
 	return c.changeNotes(ctx, t, func(n *notes) {
 		n.Factor, n.Assignment = factor, 0
 		maps.DeleteFunc(n.Sources, func(_ string, s source) bool { return s.Imported })

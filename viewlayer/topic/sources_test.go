@@ -2,14 +2,9 @@ package topic
 
 import (
 	"cmp"
-	"fmt"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
 func TestSourceFollowsWhoChangedTheSetting(t *testing.T) {
@@ -103,50 +98,5 @@ func TestOlderReleasesIgnoreNotes(t *testing.T) {
 		if read != implicit || r.err != nil || len(r.b) > 0 {
 			t.Errorf("%q is read as %q, with %d bytes left: %v", implicit, read, len(r.b), r.err)
 		}
-	}
-}
-
-func TestNotesWaitForTheRevision(t *testing.T) {
-	t.Parallel()
-	s, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), PinnedRevision: revision.SettingSources - 1})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
-	topics, ctx := openCatalog(s, time.Now), t.Context()
-	tp, err := topics.Create(ctx, Spec{Name: "t", Partitions: 1, AckPolicy: Retain, ReplicationFactor: 1, SetByKafka: []string{ConfigRouteKey}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := topics.SetReplicationFactor(ctx, tp, 2, 1); !strings.Contains(fmt.Sprint(err), "storage.pinned_revision") {
-		t.Errorf("changing the factor: %v", err)
-	}
-	err = topics.AlterByKafka(ctx, tp, []Change{{Set, ConfigRouteExchange, "a"}})
-	tp, _ = topics.Current(tp)
-	if err != nil || tp.notes.encode() != "" || !tp.IsExplicit(ConfigRouteExchange) {
-		t.Errorf("notes %+v, %v", tp.notes, err)
-	}
-
-	err = topics.Alter(ctx, tp, []Change{{Reset, ConfigRouteExchange, ""}, {Set, ConfigRetentionMillis, "9"}})
-	tp, _ = topics.Current(tp)
-	if err = cmp.Or(err, topics.BeginImport(ctx, tp, "source")); err != nil || tp.notes.encode() != "" {
-		t.Fatalf("notes %+v, %v", tp.notes, err)
-	}
-	tp, _ = topics.Current(tp)
-	if err := topics.AlterByKafka(ctx, tp, tp.Replacing(nil)); !strings.Contains(fmt.Sprint(err), "could delete records") {
-		t.Errorf("a tool removed an imported retention: %v", err)
-	}
-	if topics.ValidateByKafka(tp, tp.Replacing(nil)) == nil {
-		t.Error("the dry run does not refuse it")
-	}
-	if err := topics.Alter(ctx, tp, tp.Replacing(nil)); err != nil {
-		t.Errorf("a command cannot remove it: %v", err)
-	}
-	tp, _ = topics.Current(tp)
-	err = topics.Alter(ctx, tp, []Change{{Set, ConfigRetentionMillis, "9"}})
-	tp, _ = topics.Current(tp)
-	stream := Spec{Name: "t", AckPolicy: Retain, Arguments: make([]byte, 4), Config: map[string]string{ConfigRetentionMillis: "-1"}}
-	if adopted, failure := topics.Adopt(ctx, tp, stream); cmp.Or(err, failure) != nil || adopted.Config[ConfigRetentionMillis] != "-1" {
-		t.Errorf("a stream without a limit has an imported retention: %v, %v", err, failure)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 )
 
@@ -49,8 +48,6 @@ func (c *Catalog) CheckBucket(config map[string]string) error {
 		return nil
 	case c.store.Bucket() == nil:
 		return &ConfigError{ConfigRemoteStorage, "true", noBucket}
-	case !c.store.AllHaveRevision(revision.Tiers):
-		return &ConfigError{ConfigRemoteStorage, "true", c.needsUpgrade(revision.Tiers)}
 	}
 	return nil
 }

@@ -1,7 +1,5 @@
 package topic
 
-import "github.com/polylog-broker/polylog/logstore/revision"
-
 // UndeliveredName is the name of the queue in which the broker keeps a vhost's undelivered
 // messages. A client's topic from an earlier release may have the name too, and lacks
 // Topic.Undelivered.
@@ -13,7 +11,7 @@ func (t *Topic) IsReadOnly() bool { return t.Internal || t.Undelivered }
 // checkReserved stops clients from using the reserved name, which would disable __undelivered in
 // their vhost.
 func (c *Catalog) checkReserved(s *Spec) error {
-	if s.Name == UndeliveredName && !s.Undelivered && !s.Internal && c.store.AllHaveRevision(revision.Undelivered) {
+	if s.Name == UndeliveredName && !s.Undelivered && !s.Internal {
 		return &NameError{Name: s.Name, Reason: "it is the name of the broker's queue of undelivered messages"}
 	}
 	return nil

@@ -12,7 +12,6 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/update"
 	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -54,9 +53,6 @@ func New(opts Options) *Coordinator {
 	c.writes.Store(xxhash.Sum64String(opts.NewID()))
 	return c
 }
-
-// IsServed reports whether transactions are accepted.
-func (c *Coordinator) IsServed() bool { return c.store.AllHaveRevision(revision.Transactions) }
 
 // Session is a producer id in one epoch.
 type Session struct {

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
 )
 
@@ -14,9 +12,7 @@ import (
 // earlier producers. A producer that names its session continues only if no other producer has
 // taken the ID (KIP-360). The result is durable.
 func (c *Coordinator) Init(ctx context.Context, p Producer, timeout time.Duration) (s Session, err error) {
-	switch err := upgrade.Check(c.store, revision.Transactions, ErrNotUpgraded); {
-	case err != nil:
-		return NoSession, err
+	switch {
 	case p.ID == "" || len(p.ID) > idMax:
 		return NoSession, ErrInvalidID
 	case timeout <= 0 || timeout > c.opts.TimeoutMax:

@@ -3,10 +3,8 @@ package transaction
 import (
 	"context"
 	"encoding/binary"
-	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -29,9 +27,6 @@ func (c *Coordinator) WriteRelocated(ctx context.Context, txn *logstore.Txn, p P
 			return err
 		}
 	}
-	if !c.store.AllHaveRevision(revision.RelocatedSequences) {
-		return nil
-	}
 	return c.join(ctx, txn, p, func(w *write) error {
 		w.addMember(shardMember(sequenceKind, r.Named), binary.BigEndian.AppendUint32(nil, uint32(r.Sequence)))
 		return nil
@@ -41,12 +36,6 @@ func (c *Coordinator) WriteRelocated(ctx context.Context, txn *logstore.Txn, p P
 // HasRelocated reports whether a batch that was stored belongs to its producer's open transaction,
 // and not to an earlier one.
 func (c *Coordinator) HasRelocated(producerID int64, r Relocation) bool {
-	if !c.store.AllHaveRevision(revision.RelocatedSequences) {
-		// This is wrong only if batches sent to other partitions have opened all of these.
-		return !slices.ContainsFunc(r.To, func(index int32) bool {
-			return OpenSince(c.store, r.Topic.Shards[index], producerID) < 0
-		})
-	}
 	first, _ := c.store.Get(membersOf(producerID) + shardMember(sequenceKind, r.Named))
 	return len(first) == 4 && !producer.SequenceAfter(int32(binary.BigEndian.Uint32(first)), r.Sequence)
 }

@@ -11,7 +11,7 @@ import (
 
 // A chunk is one stream message, and holds a batch of proposals from one writer.
 //
-//	u8  version: the highest of its proposals, at least 1
+//	u8  version: the highest of its proposals, at least oldestVersion
 //	u8  kind
 //	u16 length of the writer's name
 //	u32 CRC-32C of everything else
@@ -26,7 +26,10 @@ import (
 // checksum, because NATS does not always detect corruption.
 const (
 	chunkVersion = logstore.ProposalVersion // highest supported version
-	ChunkHeader  = 32
+	// oldestVersion is the lowest version that this release writes. Releases before 0.10.0 cannot
+	// read it, so such a node stops instead of misreading the state that newer nodes store.
+	oldestVersion = 5
+	ChunkHeader   = 32
 )
 
 type Kind uint8
@@ -86,7 +89,7 @@ var ErrBadChunk = errors.New("damaged chunk")
 
 // BeginChunk appends a chunk header to b. The caller appends the payload and calls FinishChunk.
 func BeginChunk(b []byte, k Kind, writer string, epoch, incarnation uint64) []byte {
-	b = append(b, 1, byte(k))
+	b = append(b, oldestVersion, byte(k))
 	b = binary.LittleEndian.AppendUint16(b, uint16(len(writer)))
 	b = append(b, 0, 0, 0, 0)
 	b = binary.LittleEndian.AppendUint64(b, epoch)

@@ -87,6 +87,35 @@ func TestOperationsWaitAsTheTableSays(t *testing.T) {
 	}
 }
 
+func TestDeliveryTakesNoMoreRoundsWithANodeDown(t *testing.T) {
+	t.Parallel()
+	for how, stop := range map[string]func(*harness.Broker) error{"stopped": (*harness.Broker).Stop, "killed": (*harness.Broker).Kill} {
+		t.Run(how, func(t *testing.T) {
+			t.Parallel()
+			sim.Only(t, seed.Of(t))
+			sim.Overtake()()
+			all, node, id := startFollower(t, 3)
+			s := &stand{t, node, id, "q", all}
+			do := deliver(s)
+			measure := func() waits {
+				syncs := count(do, sim.Costs{Sync: unit, Packet: time.Microsecond})
+				trips := count(do, sim.Costs{Sync: time.Microsecond, Packet: unit / 2})
+				return waits{math.Round(syncs), math.Round(2*trips) / 2}
+			}
+			whole := measure()
+			status, err := node.Status()
+			s.must(err)
+			s.must(stop(all[slices.IndexFunc(all, func(b *harness.Broker) bool {
+				return b != node && !strings.HasPrefix(status.Order.Leader, b.Name)
+			})]))
+			time.Sleep(time.Minute) // the node is declared gone
+			if got := measure(); got.syncs > whole.syncs || got.trips > whole.trips {
+				t.Errorf("a delivery waits for %+v, and for %+v with all nodes up", got, whole)
+			}
+		})
+	}
+}
+
 // count returns the wait of an operation, in units. It takes the lower quartile, because some
 // samples meet the periodic work of the nodes.
 func count(do operation, costs sim.Costs) float64 {

@@ -18,7 +18,6 @@ import (
 	"github.com/polylog-broker/polylog/gateway/migration/importapi"
 	"github.com/polylog-broker/polylog/gateway/web/api"
 	"github.com/polylog-broker/polylog/gateway/web/httpcall"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
@@ -204,10 +203,6 @@ func load(c *api.Call, file *api.Fields, leaves func(error) bool, checked func(*
 		if goOn, err := checked(im); !goOn || err != nil {
 			return loaded, err
 		}
-	}
-	// Without this check, the queues of a file could be created and its policies refused.
-	if obstacle := upgrade.Obstacle(c.Store, policy.Revision); obstacle != "" {
-		return none, fmt.Errorf("%w: it goes on once %s", ErrUnfinished, obstacle)
 	}
 	if err := im.applyAll(steps); err != nil {
 		return none, fmt.Errorf("%w: %w", ErrUnfinished, err)

@@ -10,8 +10,6 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/web/api"
 	"github.com/polylog-broker/polylog/internal/errtype"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
@@ -28,10 +26,6 @@ func second[T any](_ T, err error) error { return err }
 
 func (im *importing) readVhost(f *api.Fields) (func() error, error) {
 	v, err := ReadVhost(im.Call, f.Required("name"), f)
-	if old, _ := im.Table.Vhost(v.Name); v.Protected && !old.Protected && !im.Table.CanProtect() {
-		v.Protected = false
-		im.warn("the vhost %.255q is NOT protected from deletion, which is possible once %s", v.Name, upgrade.Obstacle(im.Store, revision.ProtectedVhosts))
-	}
 	_, exists := im.findVhost(v.Name)
 	im.countIf(!exists, "vhosts")
 	im.vhosts[v.Name] = v

@@ -29,9 +29,6 @@ func (im *importing) readPausedLink(f *api.Fields) (func() error, error) {
 func (im *importing) readLink(p policy.Parameter) {
 	warn := func(text string) { im.warn("the %s %.255q of vhost %.255q %s", p.Component, p.Name, p.Vhost, text) }
 	warnings, err := links.Check(p)
-	if err == nil {
-		err = links.CheckStartable(im.Store, p)
-	}
 	if isStored, wasStarted := links.IsStored(im.Broker, p); err != nil {
 		warn("does NOT run here: " + err.Error())
 	} else if isStored && !wasStarted && p.Component != links.UpstreamSet {
@@ -51,9 +48,7 @@ func (im *importing) startLinks() (err error) {
 			continue
 		}
 		isPaused := im.pausedLinks[[3]string{p.Vhost, p.Component, p.Name}]
-		if links.CheckStartable(im.Store, p) != nil {
-			_, err = im.Policies().SetParameter(im.Ctx, p)
-		} else if _, err = links.Put(im.Call, p, isPaused || im.Query.Get("links") == "paused"); err == nil && isPaused {
+		if _, err = links.Put(im.Call, p, isPaused || im.Query.Get("links") == "paused"); err == nil && isPaused {
 			err = links.SetPaused(im.Call, p, true) // or the end of a migration would resume it
 		}
 		if err != nil {

@@ -25,7 +25,7 @@ func (p *planner) planFinish() {
 		}
 	}
 	for _, x := range sorted(p.Exchanges) {
-		if p.MixedReleases || !p.isUnused(p.Exchanges[x]) {
+		if !p.isUnused(p.Exchanges[x]) {
 			continue
 		}
 		if x == message.TopicExchange { // the broker does not remember MQTT publishes

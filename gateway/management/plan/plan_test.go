@@ -37,7 +37,6 @@ func TestPlanAdaptsToWhatExists(t *testing.T) {
 	for want, change := range map[string]func(*Topology){
 		"-topics paid,x.refund.any\n":                                                                      func(*Topology) {},
 		"unpair x\n  polylog exchange delete x\n":                                                          func(*Topology) {},
-		"queue delete q -if-empty\nNotes":                                                                  func(v *Topology) { v.MixedReleases = true },
 		"topic set paid record.key=none -partitions 7":                                                     func(v *Topology) { v.Queues["q"].Consumers = 7 },
 		"also connect the existing topic paid":                                                             func(v *Topology) { v.Topics["paid"] = &Topic{} },
 		"Queue q has switched: group g reads q\n":                                                          func(v *Topology) { v.Queues["q"].Group = "g" },

@@ -25,9 +25,6 @@ type Topology struct {
 
 	Publishers []Publisher // only the publishers that the user may see
 	Incomplete []string    // exchanges with more routing keys than are remembered
-	// MixedReleases means that the cluster could not report a publisher that outlasts its pairing,
-	// because it runs several releases.
-	MixedReleases bool
 }
 
 func NewTopology(vhost string) *Topology {

@@ -132,7 +132,7 @@ func (c *call) importTopic() (any, error) {
 		return nil, api.BadRequest("topic '%.255s' needs a source and 1 to %d partitions", wish.Name, topic.PartitionsMax)
 	}
 	spec := topic.Spec{Namespace: c.Vhost, Name: wish.Name, Partitions: wish.Partitions, AckPolicy: topic.Retain, Durable: true}
-	warnings := c.toolWarnings(&wish)
+	var warnings []string
 	for _, name := range slices.Sorted(maps.Keys(wish.Settings)) {
 		if value := wish.Settings[name]; name == topic.ConfigAckPolicy && value != topic.Retain.String() {
 			warnings = append(warnings, fmt.Sprintf("a setting of topic '%s' is left out: set %s when the import is finished", wish.Name, name))
@@ -143,7 +143,7 @@ func (c *call) importTopic() (any, error) {
 	dryRun := c.Parameters.IsDryRun()
 	t, err := c.findImported(wish.Name)
 	if httpcall.IsAny(err, new(*topic.UnknownError)) {
-		err = cmp.Or(topic.CheckAMQPName(spec.Name), c.Topics.CanImport(spec.Name), c.Principal.AllowCreate(c.Topics, &spec))
+		err = cmp.Or(topic.CheckAMQPName(spec.Name), c.Principal.AllowCreate(c.Topics, &spec))
 		if err != nil || dryRun {
 			none := make([]int64, wish.Partitions)
 			return importapi.State{Abilities: importAbilities, Name: wish.Name, Starts: none, Ends: none, Warnings: warnings}, err

@@ -1,20 +1,15 @@
 package polylog
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/migration/importapi"
 	"github.com/polylog-broker/polylog/gateway/web/api"
-	"github.com/polylog-broker/polylog/gateway/web/httpcall"
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/epoch"
 	"github.com/polylog-broker/polylog/viewlayer/group"
@@ -81,9 +76,6 @@ func (c *call) readBack() (any, error) {
 	var fetch importapi.BackFetch
 	if err := c.decodeBody(&fetch); err != nil {
 		return nil, err
-	}
-	if obstacle := upgrade.Obstacle(c.Store, revision.WayBack); obstacle != "" {
-		return nil, httpcall.Refuse(http.StatusConflict, "records can flow back once %s", obstacle)
 	}
 	pieces, topics, grown := []importapi.BackPiece{}, make([]*topic.Topic, len(fetch.Reads)), make(chan struct{}, 1)
 	watched := map[logstore.Shard]bool{}
@@ -222,7 +214,7 @@ func (c *call) reopenImport() (any, error) {
 		return nil, err
 	}
 	t, err := c.findFromKafka(wish.Name, access.Alter)
-	if err = cmp.Or(err, c.Topics.CanImport(wish.Name)); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	answer := importapi.Reopened{Warnings: c.closedTopicWarnings(t)}

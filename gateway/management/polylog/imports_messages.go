@@ -25,9 +25,6 @@ func (c *call) importMessages() (any, error) {
 		return nil, err
 	}
 	t, err := c.findImported(in.Queue)
-	if err == nil {
-		err = c.Topics.CanImport(t.Name)
-	}
 	if err != nil {
 		return nil, err
 	}

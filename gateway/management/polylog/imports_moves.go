@@ -122,9 +122,6 @@ func (c *call) showKafkaAccess() (any, error) {
 }
 
 func (c *call) showAgreed() (any, error) {
-	if err := importstate.CheckUpgraded(c.Store); err != nil {
-		return nil, api.BadRequest("%v", err)
-	}
 	return importstate.Agreed(c.Store, c.Vhost), nil
 }
 

@@ -9,7 +9,6 @@ import (
 	"github.com/polylog-broker/polylog/gateway/migration/importstate"
 	"github.com/polylog-broker/polylog/gateway/web/httpcall"
 	"github.com/polylog-broker/polylog/internal/errtype"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/feed"
@@ -120,11 +119,6 @@ func (c *call) addPublishers(v *plan.Topology, publishes []exchange.RecentPublis
 	}
 	if hidden {
 		v.Notes = append(v.Notes, "Some AMQP publishers are not listed, because you may not read their messages.")
-	}
-	if !c.Store.AllHaveRevision(revision.RecentPublishes) {
-		v.MixedReleases = true
-		v.Notes = append(v.Notes, "Until all nodes are upgraded, AMQP publishers can be missing, and a restart forgets them. "+
-			"The exchanges therefore stay paired until then.")
 	}
 }
 

@@ -2,8 +2,6 @@ package polylog
 
 import (
 	"github.com/polylog-broker/polylog/gateway/tiering"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -54,8 +52,6 @@ func (c *call) whyNotDirect(t *topic.Topic) string {
 		return t.DirectObstacle()
 	case c.Stats.Tier == nil:
 		return noBucket
-	case !c.Store.AllHaveRevision(revision.Stubs):
-		return "direct writes begin once " + upgrade.Obstacle(c.Store, revision.Stubs)
 	case c.Stats.Tier.Owner.Status().NotOwner:
 		return "the broker does not own the bucket"
 	case tiering.DirectFailure(c.Store, c.Stats.Tier.Owner) != nil:

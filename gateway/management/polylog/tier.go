@@ -79,9 +79,6 @@ func adopt(p *httpcall.Parameters) action {
 		if errtype.Is[*tier.IncompleteError](err) {
 			return nil, httpcall.Refuse(http.StatusConflict, "%v; check tier.url, or adopt it anyway with -force", err)
 		}
-		if errors.Is(err, tier.ErrNotUpgraded) {
-			return nil, httpcall.Refuse(http.StatusConflict, "%v", err)
-		}
 		if err == nil {
 			err = tiering.EndRetirement(c.Ctx, c.Store)
 		}
@@ -102,7 +99,7 @@ func (c *call) retire() (any, error) {
 	if c.Stats.Cluster.Others == nil {
 		return nil, httpcall.Refuse(http.StatusConflict, "only a cluster can be retired; a single node uploads its final snapshot when you stop it")
 	}
-	if err := c.Stats.Tier.Retire(c.Ctx); errors.Is(err, tier.ErrNotOwner) || errors.Is(err, tiering.ErrRetireNeedsUpgrade) {
+	if err := c.Stats.Tier.Retire(c.Ctx); errors.Is(err, tier.ErrNotOwner) {
 		return nil, httpcall.Refuse(http.StatusConflict, "%v", err)
 	} else if err != nil {
 		return nil, err

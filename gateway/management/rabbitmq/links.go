@@ -21,7 +21,7 @@ func (c *call) putLink(f *api.Fields) (any, error) {
 	}
 	warnings, err := links.Check(p)
 	if err == nil {
-		err = cmp.Or(links.CheckKeys(p), links.CheckEchoes(c.Broker, p), links.CheckRevision(c.Store, p))
+		err = cmp.Or(links.CheckKeys(p), links.CheckEchoes(c.Broker, p))
 	}
 	if err != nil {
 		return nil, api.BadRequest("Validation failed: %v", err) // tools expect RabbitMQ's error text

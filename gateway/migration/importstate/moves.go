@@ -23,8 +23,6 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/migration/importapi"
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
-	"github.com/polylog-broker/polylog/logstore/upgrade"
 )
 
 const (
@@ -50,14 +48,6 @@ func reportKey(vhost string, r importapi.Report) string {
 	return key
 }
 
-// CheckUpgraded returns an error if a member would not delete the keys with their vhost.
-func CheckUpgraded(s *logstore.Store) error {
-	if obstacle := upgrade.Obstacle(s, revision.Moves); obstacle != "" {
-		return refuse("it can once %s", obstacle)
-	}
-	return nil
-}
-
 // SaveReport replaces the last report of the same job, or ends that job's migration.
 func SaveReport(ctx context.Context, s *logstore.Store, vhost string, r importapi.Report, now time.Time) error {
 	if r.Kind != importapi.KindRabbitMQ && r.Kind != importapi.KindKafka {
@@ -75,9 +65,6 @@ func SaveReport(ctx context.Context, s *logstore.Store, vhost string, r importap
 	}
 	if r.Ended {
 		_, err := s.Commit(ctx, logstore.Txn{Do: append(ops, logstore.Remove(key))})
-		return err
-	}
-	if err := CheckUpgraded(s); err != nil {
 		return err
 	}
 	r.Cut()
@@ -201,9 +188,6 @@ func Agree(ctx context.Context, s *logstore.Store, vhost string, change importap
 		return refuse("the vhost is joined with another broker")
 	case len(change.Items) > 0 && s.Count(prefix)+len(change.Items) > importapi.AgreedItemMax:
 		return refuse("the vhost has more than %d exchanges, queues and bindings", importapi.AgreedItemMax)
-	}
-	if err := CheckUpgraded(s); err != nil {
-		return err
 	}
 	ops := map[string]logstore.Op{"": logstore.Put(prefix, []byte(change.Source))}
 	for _, item := range change.Items {

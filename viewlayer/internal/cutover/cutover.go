@@ -56,7 +56,7 @@ type Topic struct {
 	Name string
 }
 
-// The versions of a stored State. Only a state with peers needs revision.SharedCutovers.
+// The versions of a stored State.
 const withRoutes, withPeers = 2, 3
 
 func inVhost(prefix, vhost string) string { return string(stored.AppendText([]byte(prefix), vhost)) }

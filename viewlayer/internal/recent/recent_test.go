@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -21,9 +20,9 @@ type scene struct {
 	topic   string // the only one
 }
 
-func newScene(t *testing.T, pinned int) *scene {
+func newScene(t *testing.T) *scene {
 	t.Parallel()
-	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), PinnedRevision: pinned})
+	store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem()})
 	s := &scene{T: t, store: store, now: time.Unix(1e9, 0)}
 	s.must(err)
 	t.Cleanup(func() { s.must(store.Close()) })
@@ -73,7 +72,7 @@ func (s *scene) expect(all []Publish, want string) {
 }
 
 func TestFullMemoryEvictsNothing(t *testing.T) {
-	s := newScene(t, 0)
+	s := newScene(t)
 	m := s.start("a", 0)
 	for i := range 50 * 300 {
 		publish(m, fmt.Sprint("x", i/300), fmt.Sprintf("%03d", i%300), "json")
@@ -98,7 +97,7 @@ func TestFullMemoryEvictsNothing(t *testing.T) {
 }
 
 func TestSnapshotsInformOtherNodesAndOutlastRestarts(t *testing.T) {
-	s := newScene(t, 0)
+	s := newScene(t)
 	a, b := s.start("a", 0), s.start("b", 0)
 	publish(a, "x", "k\xff", "")
 	publish(a, "x", "k\xff", "json")
@@ -124,7 +123,7 @@ func TestSnapshotsInformOtherNodesAndOutlastRestarts(t *testing.T) {
 }
 
 func TestKeysObeyTheErasureDeadline(t *testing.T) {
-	s := newScene(t, 0)
+	s := newScene(t)
 	m := s.start("a", 8*time.Hour)
 	publish(m, "x", "k", "")
 	for _, want := range []int{1, 1, 0} {
@@ -141,7 +140,7 @@ func TestKeysObeyTheErasureDeadline(t *testing.T) {
 }
 
 func TestDeletedExchangeIsRememberedOnlyForATopicOfItsNameOrKey(t *testing.T) {
-	s := newScene(t, 0)
+	s := newScene(t)
 	m := s.start("a", 0)
 	publish(m, "x", "k", "")
 	s.missing = "x"
@@ -156,7 +155,7 @@ func TestDeletedExchangeIsRememberedOnlyForATopicOfItsNameOrKey(t *testing.T) {
 }
 
 func TestDeletedVhostLeavesNoKeys(t *testing.T) {
-	s := newScene(t, 0)
+	s := newScene(t)
 	m := s.start("a", 0)
 	publish(m, "x", "k", "")
 	s.save(m)
@@ -168,17 +167,8 @@ func TestDeletedVhostLeavesNoKeys(t *testing.T) {
 	s.expect(m.All(""), "")
 }
 
-func TestNothingIsStoredBesideOlderNodes(t *testing.T) {
-	s := newScene(t, revision.RecentPublishes-1)
-	m := s.start("a", 0)
-	if publish(m, "x", "k", ""); s.save(m) {
-		t.Error("a snapshot was stored")
-	}
-	s.expect(m.All(""), "x k ann  0s")
-}
-
 func TestAFullVhostLeavesRoomForOthers(t *testing.T) {
-	s := newScene(t, 0)
+	s := newScene(t)
 	m := s.start("a", 0)
 	fill := func(vhost string) (remembered int) {
 		for i := range totalMax + 500 {

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
 	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 )
@@ -116,9 +115,6 @@ func (m *Memory) Save(ctx context.Context, world Surroundings) (time.Duration, e
 	m.forgetWhere(func(x *exchange) bool {
 		return !world.HasVhost(x.vhost) || !world.HasExchange(x.vhost, x.exchange) && (isCrowded || !x.namesTopic(world))
 	})
-	if !m.store.AllHaveRevision(revision.RecentPublishes) {
-		return pause, nil
-	}
 	known := map[string]*snapshot{}
 	for _, s := range old {
 		if s.node == m.node || world.Replaces(s.node) {

@@ -3,6 +3,7 @@ package e2e
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -17,15 +18,48 @@ import (
 	"github.com/polylog-broker/polylog/e2e/internal/traffic"
 )
 
-// The sixth release also has direct topics. Each program reads the packs that the other has
-// written.
-func TestRollingUpgradeFromTheSixthRelease(t *testing.T) {
-	upgradeWithDirectTopics(t, harness.SixthRelease)
+func TestRollingUpgradeFromTheTenthRelease(t *testing.T) {
+	upgradeWithDirectTopics(t, harness.TenthRelease)
+}
+
+func TestRollingUpgradeFromTheLastRelease(t *testing.T) {
+	upgradeWithDirectTopics(t, harness.LastRelease)
+}
+
+// A cluster that uses no feature of a later revision can roll back without preparation.
+func TestRollingUpgradeAndRollbackToTheTenthRelease(t *testing.T) {
+	upgradeAndRollBackTwice(t, harness.TenthRelease)
+}
+
+func TestRollingUpgradeAndRollbackToTheLastRelease(t *testing.T) {
+	upgradeAndRollBackTwice(t, harness.LastRelease)
+}
+
+func TestRollingUpgradeFromTheNinthReleaseIsRefusedButAFullStopWorks(t *testing.T) {
+	u := startUpgrade(t, harness.NinthRelease, "a", "b")
+	n1, n2, n3 := u.Nodes[0], u.Nodes[1], u.Nodes[2]
+	u.publish()
+	must(t, n1.Stop())
+	u.expectRefusal(n1, u.current, "runs a release before 0.10.0")
+	n1.UseBinary(u.released)
+	must(t, n1.Start())
+	u.publish()
+
+	for _, b := range u.Nodes { // after a crash, the roster still lists the old members as live
+		must(t, b.Kill())
+		b.UseBinary(u.current)
+	}
+	must(t, errors.Join(n1.Begin(), n2.Start()))
+	await(t, "writes without n3", func() error { return admin.Writes(n2) })
+	u.expectRefusal(n3, u.released, "has format version 5")
+	n3.UseBinary(u.current)
+	must(t, n3.Start())
+	u.publish()
+	client.ExpectConsumed(t, client.DialAMQP(t, n3), "a", u.sent)
 }
 
 func upgradeWithDirectTopics(t *testing.T, release string) {
 	u := startUpgrade(t, release, "a", "b", "crossing", "sections")
-	u.format = stubFormat
 	offload := u.startOffloading()
 	var kept, packed []string
 	u.rollUnderLoad(func(restarted *harness.Broker) {
@@ -43,11 +77,6 @@ func upgradeWithDirectTopics(t *testing.T, release string) {
 	conn := client.DialAMQP(t, u.Nodes[2])
 	client.ExpectConsumed(t, conn, undelivered, kept)
 	client.ExpectConsumed(t, conn, "direct", packed)
-}
-
-// The upgraded cluster deals messages to its consumers, which the sixth release cannot follow.
-func TestAnUpgradeFromTheSixthReleaseCanBeTakenBack(t *testing.T) {
-	upgradeAndRollBackTwice(t, harness.SixthRelease)
 }
 
 func upgradeAndRollBackTwice(t *testing.T, release string) {
