@@ -71,7 +71,7 @@ func (m *member) options() Options {
 	return Options{
 		Name: "test", Node: m.name, Dir: m.dir, Listen: listen, Seeds: m.t.seeds, Secret: "secret", scoutLimit: m.scoutLimit, GoneAfter: m.t.goneAfter,
 		Bodies: m.t.bodies,
-		Logf:   func(f string, a ...any) { m.t.t.Logf(m.name+": "+f, a...) },
+		Logger: seed.Logger(func(f string, a ...any) { m.t.t.Logf(m.name+": "+f, a...) }),
 	}
 }
 

@@ -146,7 +146,7 @@ func (n *Node) offer(c *copies, m *nats.Msg) {
 	c.mu.Lock()
 	c.open[o.ID] = &servedCopy{s, time.Now()}
 	c.mu.Unlock()
-	n.o.Logf("sending node '%s' a copy of the log: %d files", m.Data, len(s.Files))
+	n.o.log.Infof("sending node '%s' a copy of the log: %d files", m.Data, len(s.Files))
 	reply(m, o)
 }
 

@@ -103,11 +103,7 @@ func (p *Peer) isBlocked(group server.RaftNode) bool {
 	all, _ := p.greet(p.b.life) // without a connection, no node answers
 	voters := group.VotingPeerNames()
 	all = slices.DeleteFunc(all, func(g greeting) bool {
-		hasLeader := g.JoinInfo != nil // older releases report only whether they accept writes
-		if g.Replica != nil {
-			hasLeader = !g.Replica.Leaderless
-		}
-		return hasLeader || !slices.Contains(voters, string(natsd.VoterOf(g.Server)))
+		return g.Replica != nil && !g.Replica.Leaderless || !slices.Contains(voters, string(natsd.VoterOf(g.Server)))
 	})
 	return len(all) >= group.QuorumNeeded() && len(all) < len(voters) &&
 		slices.ContainsFunc(all, func(g greeting) bool { return g.Replica.isFetching() })

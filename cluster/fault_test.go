@@ -25,7 +25,7 @@ func TestAServerThatStoresNothingEndsItsPeer(t *testing.T) {
 		c := newTrio(t)
 		o := c.nodes[0].options()
 		var logged atomic.Bool
-		o.Logf, o.Errorf = nil, func(string, ...any) { logged.Store(true) }
+		o.Logger, o.Errorf = nil, func(string, ...any) { logged.Store(true) }
 		p, err := Start(o)
 		if err != nil {
 			t.Fatal(err)

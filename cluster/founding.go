@@ -59,7 +59,7 @@ func (p *Peer) findReplicatedLog(ctx context.Context, at *position) (s *stream, 
 		}
 		s, err = createStream(ctx, p.js, &p.o, baseFor(at.last), at.origin(), copies)
 		if err == nil {
-			p.o.Logf("created the replicated log of cluster '%s' with %d replicas", p.o.Name, s.replicas)
+			p.o.log.Infof("created the replicated log of cluster '%s' with %d replicas", p.o.Name, s.replicas)
 		}
 		return err
 	})

@@ -159,7 +159,7 @@ func (n *Node) updateAdmission() {
 	case disk.Alarm && !was && disk.node != n.o.Node: // logstore logs local alarms
 		n.o.log.Warnf("%s", disk.alarmText())
 	case was && !disk.Alarm:
-		n.o.Logf("the disk alarm has cleared on all nodes; publishers are unblocked")
+		n.o.log.Infof("the disk alarm has cleared on all nodes; publishers are unblocked")
 	}
 }
 

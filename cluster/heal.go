@@ -13,8 +13,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// A node repairs a damaged batch online by fetching it from another member. If that fails, or the
-// other members run an older release, it replaces its whole log with a copy of theirs.
+// A node repairs a damaged batch online by fetching it from another member. If that fails, it
+// replaces its whole log with a copy of theirs.
 
 const (
 	// fetchRounds is how many times all members are asked for a batch, since they may be a little

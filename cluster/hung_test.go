@@ -13,6 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -51,8 +52,8 @@ func TestWritesWaitForTheElectionAfterAHungDisk(t *testing.T) {
 			out := newSender("n1", 1, func([]byte) error { return nil }, nil, resendAfter, resendPause)
 			defer out.close()
 			n := &Node{o: &Options{}, replicated: &replicatedLog{out: out}, store: new(logstore.Store)}
-			n.o.Logf = t.Logf
-			n.o.log = logging.To(nil, t.Logf)
+			n.o.Logger = seed.Logger(t.Logf)
+			n.o.log = logging.To(seed.Logger(t.Logf))
 			n.view.init("n1")
 			n.view.members = []Member{{Name: "n1"}}
 			out.begin(1, nil)

@@ -188,7 +188,7 @@ func (n *Node) updateAvailability(now time.Time) (isCutOff bool) {
 		if why != nil {
 			n.o.log.Errorf("writes are refused: %v", why)
 		} else {
-			n.o.Logf("writes are accepted again")
+			n.o.log.Infof("writes are accepted again")
 		}
 		n.notifyChanged()
 	}
@@ -221,7 +221,7 @@ func (n *Node) takeLead(epoch uint64) (leads bool) {
 	defer cancel()
 	_, err = n.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{is}, Do: []logstore.Op{logstore.Put(leaderKey, v)}})
 	if err == nil {
-		n.o.Logf("this node leads the cluster now")
+		n.o.log.Infof("this node leads the cluster now")
 	}
 	return err == nil
 }

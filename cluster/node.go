@@ -234,7 +234,7 @@ func (n *Node) Join(ctx context.Context, m Member) (epoch uint64, err error) {
 			return 0, err
 		}
 	}
-	n.o.Logf("joined the cluster '%s' in epoch %d", n.o.Name, epoch)
+	n.o.log.Infof("joined the cluster '%s' in epoch %d", n.o.Name, epoch)
 	if err := n.p.noteJoined(n); err != nil {
 		n.o.Errorf("cannot record the join in the data directory; will retry at the next start: %v", err)
 	}

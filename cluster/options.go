@@ -43,12 +43,10 @@ type Options struct {
 	Bodies bool
 	// Settings should be the same on all nodes. Nodes warn when they differ.
 	Settings map[string]string
-	// Logger receives the log lines. If it is nil, Logf receives the lines of all levels. Both may
-	// be nil.
+	// Logger receives the log lines. It may be nil.
 	Logger *slog.Logger
-	Logf   func(format string, args ...any)
-	log    logging.Printer // writes to Logger or Logf
-	// Errorf, if set, receives error-level lines instead of Logger or Logf.
+	log    logging.Printer // writes to Logger
+	// Errorf, if set, receives error-level lines instead of Logger.
 	Errorf func(format string, args ...any)
 
 	scoutLimit time.Duration // overrides the constant scoutLimit in tests
@@ -99,8 +97,7 @@ func (o Options) withDefaults() (Options, error) {
 	if o.watched == nil {
 		o.watched = vfs.OS
 	}
-	o.log = logging.To(o.Logger, o.Logf)
-	o.Logf = o.log.Infof
+	o.log = logging.To(o.Logger)
 	if o.Errorf == nil {
 		o.Errorf = o.log.Errorf
 	}

@@ -29,7 +29,7 @@ func (n *Node) prepare(ctx context.Context, so logstore.Options, at position) er
 	if err != nil || m == nil {
 		return err
 	}
-	n.o.Logf("this node must copy another node's log: %s", m.why)
+	n.o.log.Infof("this node must copy another node's log: %s", m.why)
 	var failed string // the source of the last failed copy
 	wait := copyTimeout
 	return retry(ctx, n.o, "copying the log of another node", func(ctx context.Context) error {

@@ -232,7 +232,7 @@ func (n *Node) receive(ctx context.Context, h *heldCopy, o offer, so logstore.Op
 	for done := false; !done; {
 		select {
 		case <-progress.C:
-			n.o.Logf("copying the log of node '%s': %d of %d MiB (%d %%)", o.Node, got.Load()>>20, total.Load()>>20, got.Load()*100/max(total.Load(), 1))
+			n.o.log.Infof("copying the log of node '%s': %d of %d MiB (%d %%)", o.Node, got.Load()>>20, total.Load()>>20, got.Load()*100/max(total.Load(), 1))
 		case <-all:
 			done = true
 		}
@@ -247,7 +247,7 @@ func (n *Node) receive(ctx context.Context, h *heldCopy, o offer, so logstore.Op
 	if err := r.Finish(); err != nil {
 		return errors.Join(err, r.Abort())
 	}
-	n.o.Logf("copied the log of node '%s': %d MiB in %v", o.Node, total.Load()>>20, time.Since(began).Round(time.Millisecond))
+	n.o.log.Infof("copied the log of node '%s': %d MiB in %v", o.Node, total.Load()>>20, time.Since(began).Round(time.Millisecond))
 	return nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -60,7 +61,7 @@ func TestWhatIsTrimmedWhileANodeStartsComesWithACopy(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	start := func(name string, so logstore.Options) (n *Node, stop func()) {
-		p, err := Start(Options{Name: "test", Node: name, Dir: so.Dir, External: []string{url}, Replicas: 1, Logf: func(f string, a ...any) { t.Logf(name+": "+f, a...) }})
+		p, err := Start(Options{Name: "test", Node: name, Dir: so.Dir, External: []string{url}, Replicas: 1, Logger: seed.Logger(func(f string, a ...any) { t.Logf(name+": "+f, a...) })})
 		if err != nil {
 			t.Fatal(err)
 		}

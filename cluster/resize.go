@@ -75,7 +75,7 @@ func (n *Node) resize(info *jetstream.StreamInfo) bool {
 		n.o.log.Warnf("cannot resize the replicated log to %d MiB and %d replicas; will retry: %v", c.MaxBytes>>20, c.Replicas, err)
 		return false
 	}
-	n.o.Logf("the replicated log now holds up to %d MiB, with %d replicas", c.MaxBytes>>20, c.Replicas)
+	n.o.log.Infof("the replicated log now holds up to %d MiB, with %d replicas", c.MaxBytes>>20, c.Replicas)
 	return true
 }
 
@@ -90,7 +90,7 @@ func (n *Node) replenish(info *jetstream.StreamInfo, rounds int) int {
 	if rounds < replenishRounds {
 		return rounds + 1
 	}
-	n.o.Logf("the replicated log has %d of %d replicas; asking NATS to add the rest", 1+len(c.Replicas), info.Config.Replicas)
+	n.o.log.Infof("the replicated log has %d of %d replicas; asking NATS to add the rest", 1+len(c.Replicas), info.Config.Replicas)
 	if err := n.p.callAsSystem(n.ctx, server.JSApiLeaderStepDown, struct{}{}); err != nil {
 		n.o.log.Warnf("cannot add a replica of the replicated log; will retry: %v", err)
 	}

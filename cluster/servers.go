@@ -43,7 +43,7 @@ func (n *Node) removeServers() {
 			n.o.log.Warnf("cannot remove the unused NATS server '%s' from the voters; will retry: %v", name, err)
 			break
 		}
-		n.o.Logf("removed the NATS server '%s' from the voters, because no member uses it", name)
+		n.o.log.Infof("removed the NATS server '%s' from the voters, because no member uses it", name)
 	}
 	n.deadVoters = dead
 	n.forgetServers(dead)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/e2e/sim"
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // Without a majority nobody answers the request to remove a server, and Close waits for the
@@ -17,7 +18,7 @@ func TestStoppingNodeDoesNotWaitForTheRemovalOfAServer(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	o := newTrio(t).nodes[0].options()
-	o.Logf = func(string, ...any) {}
+	o.Logger = seed.Logger(func(string, ...any) {})
 	p, err := Start(o)
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/polylog-broker/polylog/cluster/internal/natsd"
 	"github.com/polylog-broker/polylog/e2e/sim"
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // stallingLog holds a server up at the beginning of its shutdown, until release is closed.
@@ -28,7 +29,7 @@ func TestAPeerDoesNotWaitForEverForAServerThatHangs(t *testing.T) {
 	sim.Test(t)
 	o := newTrio(t).nodes[0].options()
 	quiet := func(string, ...any) {}
-	o.Logf = quiet
+	o.Logger = seed.Logger(quiet)
 	p, err := Start(o)
 	must(t, err)
 	log := stallingLog{&natsLog{logf: quiet, warnf: quiet, errorf: quiet, fail: p.b.fail}, make(chan struct{})}
@@ -49,7 +50,7 @@ func TestAServerThatKeepsALockIsAFaultAndIsAbandoned(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	o := newTrio(t).nodes[0].options()
-	o.Logf, o.DiskTimeout = func(string, ...any) {}, time.Second
+	o.Logger, o.DiskTimeout = seed.Logger(func(string, ...any) {}), time.Second
 	p, err := Start(o)
 	must(t, err)
 	p.b.shutdown.limit.Store(int64(100 * time.Millisecond))

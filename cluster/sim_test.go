@@ -131,7 +131,7 @@ func (n *simNode) publish(b []byte) error {
 
 func (n *simNode) start() {
 	n.t.Helper()
-	n.o = &Options{Name: "sim", Node: n.name, Seeds: n.seeds, Logf: func(string, ...any) {}}
+	n.o = &Options{Name: "sim", Node: n.name, Seeds: n.seeds, Logger: seed.Logger(func(string, ...any) {})}
 	n.events = make(chan event, 64)
 	r := &replicatedLog{o: n.o, s: &stream{identity: "sim", replicas: 3}, events: n.events, incarnation: randomNumber(), joined: make(chan struct{})}
 	r.out = newSender(n.name, r.incarnation, n.publish, nil, 5*time.Millisecond, time.Millisecond)

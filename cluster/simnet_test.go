@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // simNet carries the messages about bodies between simNodes.
@@ -76,7 +78,7 @@ func (n *simNode) openBodies() {
 		fs: n.disk, dir: bodiesFolder, identity: "sim", limit: cmp.Or(n.bodyLimit, 1<<30), fileBytes: 256 << 10, warnf: n.t.Logf,
 	})
 	must(n.t, err)
-	o, _ := Options{Name: "sim", Node: n.name, Listen: "sim", Logf: n.t.Logf}.withDefaults()
+	o, _ := Options{Name: "sim", Node: n.name, Listen: "sim", Logger: seed.Logger(n.t.Logf)}.withDefaults()
 	n.bodies = newBodies(&o, n.name, store, func(subject string, data []byte) { n.net.publish(n.name, subject, data) })
 	n.net.connect(n.name, n.bodies.handlers())
 }

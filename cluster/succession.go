@@ -98,7 +98,7 @@ func (n *Node) steerElections() {
 			if s.steer(group, f, pause, time.Now()) {
 				wait = steerEvery
 				if s.failures > calls {
-					n.o.Logf("this node calls an election, because the Raft group %s has no leader", group.Group())
+					n.o.log.Infof("this node calls an election, because the Raft group %s has no leader", group.Group())
 				}
 			}
 			successions[group.Group()] = s

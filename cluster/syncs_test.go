@@ -59,7 +59,7 @@ func TestOfTwoNodesThatTakeTheLeadAtOnceOnlyOneLeads(t *testing.T) {
 		must(t, err)
 		defer store.Close()
 		takes := func(name string) bool {
-			return (&Node{o: &Options{Node: name, Logf: t.Logf}, store: store, ctx: t.Context()}).takeLead(1)
+			return (&Node{o: &Options{Node: name, Logger: seed.Logger(t.Logf)}, store: store, ctx: t.Context()}).takeLead(1)
 		}
 		slow := make(chan bool)
 		order.Delay()

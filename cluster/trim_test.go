@@ -15,6 +15,7 @@ import (
 	"github.com/polylog-broker/polylog/cluster/internal/roster"
 	"github.com/polylog-broker/polylog/e2e/sim"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // purgedStream notes up to which sequence it was trimmed.
@@ -146,7 +147,7 @@ func TestAnIdleClusterFreesTheBodiesOfAFollower(t *testing.T) {
 // openOutside opens a node on an outside server. stop ends it without leaving.
 func openOutside(t *testing.T, o Options) (n *Node, stop func()) {
 	t.Helper()
-	o.Name, o.Replicas, o.Logf = "test", 1, t.Logf
+	o.Name, o.Replicas, o.Logger = "test", 1, seed.Logger(t.Logf)
 	p, err := Start(o)
 	if err != nil {
 		t.Fatal(err)

@@ -97,7 +97,7 @@ func (c *cleaner) run() {
 				c.s.opts.log.Warnf("removing a spare segment file: %v", err)
 			}
 			for _, name := range c.s.leftovers.retry(now) {
-				c.s.opts.Logf("removed %s after an earlier failure", name)
+				c.s.opts.log.Infof("removed %s after an earlier failure", name)
 				kicked = true // a rewrite may have been waiting for this removal or for the freed space
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -35,11 +36,11 @@ func newMixedLog(t *testing.T, margin int64, keptBytes int, fault func(vfs.Op) e
 	m := &mixedLog{t: t, disk: vfs.NewMem()}
 	m.s = openMem(t, m.disk, func(o *Options) {
 		o.SegmentBytes, o.FreeMin = mixedSegmentBytes, margin
-		o.Logf = func(format string, _ ...any) {
+		o.Logger = seed.Logger(func(format string, _ ...any) {
 			if strings.Contains(format, "cannot be freed yet") {
 				m.saidNoFit.Add(1)
 			}
-		}
+		})
 		if fault != nil {
 			o.FS = vfs.NewFault(o.FS, fault)
 		}

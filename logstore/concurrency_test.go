@@ -23,7 +23,7 @@ func TestHundredsWorkSideBySide(t *testing.T) {
 	const (
 		shards, committers, perCommitter = 10, 200, 40
 	)
-	s := openMem(t, vfs.NewMem(), func(o *Options) { o.CleanRate = -1; o.Logf = func(string, ...any) {} })
+	s := openMem(t, vfs.NewMem(), func(o *Options) { o.CleanRate = -1; o.Logger = seed.Logger(func(string, ...any) {}) })
 	var ids []Shard
 	for i := range shards {
 		ids = append(ids, newShard(t, s, fmt.Sprint("shard ", i)))

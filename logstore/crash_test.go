@@ -86,7 +86,7 @@ func (h *history) life() {
 	})
 	s, err := Open(Options{
 		Dir: "d", FS: fault, SegmentBytes: minSegmentBytes, CheckpointBytes: 16 << 10, CleanRate: -1, OpenFiles: 3,
-		Sync: h.policy, SyncInterval: time.Millisecond, Logf: h.t.Logf,
+		Sync: h.policy, SyncInterval: time.Millisecond, Logger: seed.Logger(h.t.Logf),
 		aheadBytes: h.aheadBytes, spareRetention: h.spareRetention, shrinkBytes: minSegmentBytes / 3, Bucket: h.bucket,
 	})
 	if err != nil {
@@ -174,7 +174,7 @@ func (h *history) recovered() {
 
 // expectCleanShutdown opens what Close left: nothing is to be replayed.
 func (h *history) expectCleanShutdown() {
-	s, err := Open(Options{Dir: "d", FS: h.disk, SegmentBytes: minSegmentBytes, Logf: h.t.Logf, Bucket: h.bucket})
+	s, err := Open(Options{Dir: "d", FS: h.disk, SegmentBytes: minSegmentBytes, Logger: seed.Logger(h.t.Logf), Bucket: h.bucket})
 	if err != nil {
 		h.t.Fatalf("opening after a clean shutdown: %v", err)
 	}

@@ -114,7 +114,7 @@ func TestAFollowerHasWhatItSaysItHas(t *testing.T) {
 			ahead := []int{1, 4 << 10, aheadBytes}[r.IntN(3)]
 			options := func(fsys vfs.FS) Options {
 				return Options{
-					Dir: "d", FS: fsys, SegmentBytes: minSegmentBytes, CheckpointBytes: 16 << 10, CleanRate: -1, OpenFiles: 3, Sync: SyncOS, Logf: t.Logf,
+					Dir: "d", FS: fsys, SegmentBytes: minSegmentBytes, CheckpointBytes: 16 << 10, CleanRate: -1, OpenFiles: 3, Sync: SyncOS, Logger: seed.Logger(t.Logf),
 					aheadBytes: ahead, spareRetention: time.Minute,
 				}
 			}

@@ -130,7 +130,7 @@ func (s *Store) measureFreeSpace() {
 		s.sealActive()
 		s.cleaner.wake()
 	case was && !r.Alarm:
-		s.opts.Logf("the disk alarm is over: %d MiB are free in %s", r.Free>>20, s.dir)
+		s.opts.log.Infof("the disk alarm is over: %d MiB are free in %s", r.Free>>20, s.dir)
 		s.cleaner.wake() // retry rewrites that did not fit
 	}
 }

@@ -111,14 +111,6 @@ func (st *state) allObjects(f func(RemoteObject)) {
 	})
 }
 
-// hasEmptiedManifest reports whether the manifest's last object, or its last pack mark, was removed
-// since the store was opened.
-func (s *Store) hasEmptiedManifest() bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.st.Uploads > 0 && !s.st.HasKeys(machine.ObjectPrefix) || s.st.Marked && !s.st.HasKeys(machine.PackMarkPrefix)
-}
-
 // remoteRecords counts the live offsets covered by bucket objects or pack marks.
 func (st *state) remoteRecords() (n int64) {
 	st.allObjects(func(o RemoteObject) { n += st.LiveIn(o.Shard, o.Range) })

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -241,11 +242,11 @@ func TestASegmentThatCannotBeMeasuredIsReportedOnce(t *testing.T) {
 	t.Parallel()
 	var lines atomic.Int64
 	f := newFanout(t, 1, failReads("measureSegment", func(vfs.Op) bool { return true }), func(o *Options) {
-		o.Logf = func(format string, args ...any) {
+		o.Logger = seed.Logger(func(format string, args ...any) {
 			if strings.Contains(fmt.Sprintf(format, args...), "cleaning") {
 				lines.Add(1)
 			}
-		}
+		})
 	})
 	f.s.sealActive()
 	await(t, func() bool { return lines.Load() > 0 })

@@ -308,10 +308,6 @@ func TestOnlyDeadObjectsAreForgotten(t *testing.T) {
 	if err := x.ForgetObjects(t.Context(), x.AllObjects(), Txn{}); err != nil || x.Count(ManifestPrefix) != 0 {
 		t.Errorf("%d keys are left (%v)", x.Count(ManifestPrefix), err)
 	}
-	mustClose(t, x.Store)
-	if versions := x.checkpointVersions(); string(versions) != "\x01\x01" {
-		t.Errorf("without a manifest, the checkpoints have the versions %v", versions)
-	}
 }
 
 func TestALogWithRemoteRecordsNeedsItsBucket(t *testing.T) {

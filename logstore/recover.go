@@ -245,7 +245,7 @@ func (r *recovery) findSegments(names []string) error {
 			if err := syncNames(); err != nil {
 				return err
 			}
-			r.s.opts.Logf("removing %s, which %s replaces", g.name, by.name)
+			r.s.opts.log.Infof("removing %s, which %s replaces", g.name, by.name)
 			if err := r.discard(g.name, harmless); err != nil {
 				return err
 			}

@@ -108,5 +108,5 @@ func (o *orderer) clearDiskFull() {
 	o.full = nil
 	o.s.diskFull.Store(false)
 	o.s.cleaner.wake() // retry rewrites that did not fit
-	o.s.opts.Logf("there is room on the disk again")
+	o.s.opts.log.Infof("there is room on the disk again")
 }

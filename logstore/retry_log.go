@@ -19,7 +19,7 @@ func (l *retryLog) note(err error) {
 	}
 	l.cause = cause
 	if err == nil {
-		l.s.opts.Logf("%s works again", l.task)
+		l.s.opts.log.Infof("%s works again", l.task)
 		return
 	}
 	l.s.opts.log.Warnf("%s: %v; %s", l.task, err, l.meanwhile)

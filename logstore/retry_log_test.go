@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -18,14 +19,14 @@ func TestCleaningLogsALastingFailureOnce(t *testing.T) {
 	var failures, recoveries atomic.Int64
 	s := openMem(t, vfs.NewFault(vfs.NewMem(), f.hook), func(o *Options) {
 		o.CleanRate = -1
-		o.Logf = func(format string, args ...any) {
+		o.Logger = seed.Logger(func(format string, args ...any) {
 			switch line := fmt.Sprintf(format, args...); {
 			case strings.HasPrefix(line, "cleaning:"):
 				failures.Add(1)
 			case line == "cleaning works again":
 				recoveries.Add(1)
 			}
-		}
+		})
 	})
 	defer mustClose(t, s)
 	sh := newShard(t, s, "q")

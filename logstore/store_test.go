@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
@@ -28,7 +29,7 @@ func batchOf(ts int64, values ...string) record.Batch {
 // openMem opens a store on an in-memory disk with small segments.
 func openMem(t testing.TB, m vfs.FS, change ...func(*Options)) *Store {
 	t.Helper()
-	o := Options{Dir: "d", FS: m, SegmentBytes: minSegmentBytes, CheckpointBytes: 64 << 10, Logf: t.Logf, spareRetention: 10 * time.Millisecond, drainHorizon: -1}
+	o := Options{Dir: "d", FS: m, SegmentBytes: minSegmentBytes, CheckpointBytes: 64 << 10, Logger: seed.Logger(t.Logf), spareRetention: 10 * time.Millisecond, drainHorizon: -1}
 	for _, f := range change {
 		f(&o)
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"os"
-	"strings"
 	"testing"
 	"time"
 
@@ -255,34 +254,23 @@ func TestLinkAddValidatesItsArguments(t *testing.T) {
 	s.take("out", "one", "two")
 }
 
-// The links of release 0.7.0 parse these two errors.
-func TestErrorsThatOlderLinksReadKeepTheirWording(t *testing.T) {
+func TestAPassiveDeclarationDescribesAStreamToALink(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	s := start(t)
 	s.declare("stream", amqp.Table{"x-queue-type": "stream"})
-	for want, arguments := range map[string]amqp.Table{
-		"'x-stream-filter'":          {"x-stream-filter": true, "x-priority": true},
-		`the partitions are 0 to 0"`: {"x-stream-offset": amqp.Table{"-1": 0}},
-	} {
-		ch := s.channel()
-		must(t, ch.Qos(1, 0, false))
-		if _, err := ch.Consume("stream", "", false, false, false, false, arguments); !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("%v lacks %s", err, want)
-		}
-	}
 	q, err := s.channel().QueueDeclarePassive("stream", true, false, false, false, amqp.Table{"x-polylog-queue-info": true})
 	must(t, err)
 	client.ExpectFields(t, `{"stream":true,"partitions":1}`, q.Name)
 }
 
-func TestSoakLinksWorkWithTheSeventhReleaseAtEitherEnd(t *testing.T) {
+func TestSoakLinksWorkWithTheTenthReleaseAtEitherEnd(t *testing.T) {
 	seed.Soak(t)
 	released := os.Getenv("E2E_RELEASED")
 	if released == "" {
-		seed.Needs(t, "the git history", harness.FindRelease(harness.SeventhRelease))
+		seed.Needs(t, "the git history", harness.FindRelease(harness.TenthRelease))
 		var err error
-		released, err = harness.BuildReleased(t.TempDir(), harness.SeventhRelease)
+		released, err = harness.BuildReleased(t.TempDir(), harness.TenthRelease)
 		must(t, err)
 	}
 	for _, binaries := range [][2]string{{released, ""}, {"", released}} {

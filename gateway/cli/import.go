@@ -141,6 +141,9 @@ func (f *importFlags) run(r *apiRequest, unit string, run func(context.Context) 
 		}
 		return answer, err
 	}
+	if err := job.CheckRelease(r.ctx); err != nil {
+		return err
+	}
 	stop := func() {}
 	if !f.isService {
 		stop = out.showProgress()

@@ -120,9 +120,6 @@ func tierGiveUp(fs *flag.FlagSet) apiAction {
 			if g.DryRun {
 				verb = "would delete"
 			}
-			if len(g.Parts) == 0 { // the response is from an older node
-				g.Parts = []tiering.Part{{Records: *g.Records, Count: g.Count}}
-			}
 			for _, p := range g.Parts {
 				if _, err := fmt.Fprintf(w, "%s %s at %s\n", verb, counted(p.Count, "record"), describeRecords(&p.Records)); err != nil {
 					return err

@@ -55,10 +55,6 @@ func (l *loader) readFile(file string, text []byte) {
 	doc, err := parseYAML(text)
 	if err != nil {
 		if e, is := errors.AsType[*yaml.LoadError](err); is {
-			if line, remedy := syntaxHint(text, e.Mark.Line); remedy != "" {
-				l.wrong("%s: not valid YAML: %s", at(file, line), remedy)
-				return
-			}
 			what := e.Message
 			if e.ContextMsg != "" {
 				what += " " + e.ContextMsg

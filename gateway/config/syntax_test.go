@@ -31,21 +31,26 @@ func TestSeedsMayBeAYAMLList(t *testing.T) {
 	}
 }
 
-func TestInvisibleMistakesAreNamed(t *testing.T) {
+func TestInvisibleMistakesAreRefused(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
-		"log:\n\tlevel: warn\n":            ":2: not valid YAML: the line is indented with a tab",
-		"log:\r\n  level: warn\r\n\ta: b":  ":3: not valid YAML: the line is indented with a tab",
-		"data:\u00a0a\n\nnode: b\n":        ":1: not valid YAML: the line has a no-break space",
-		"node: b\ndata:\u00a0a\n":          ":2: not valid YAML: the line has a no-break space",
-		"log:\n  level:\u00a0warn\n":       `:2: log must be keys with values, like "level: ..."; a plain space must follow`,
-		"```yaml\ndata: a\n```\n":          ":1: not valid YAML: ``` is Markdown",
-		"node: a\n\ndata: caf\xe9s\n":      ":3: not valid YAML: the line is not UTF-8",
-		"#\u00a0\nnode: a\u00a0b\ndata: [": "not valid YAML: did not find expected node content",
-		"cluster: {seeds: [[a]]}":          ":1: not a name",
+		"log:\n\tlevel: warn\n":       ":2: not valid YAML",
+		"log:\n  level:\u00a0warn\n":  `:2: log must be keys with values, like "level: ..."; a plain space must follow`,
+		"node: a\n\ndata: caf\xe9s\n": "not valid YAML",
+		"cluster: {seeds: [[a]]}":     ":1: not a name",
 	} {
 		if _, err := Load(writeFile(t, text), nil, nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: the error is %v, want %q in it", text, err, want)
 		}
+	}
+}
+
+func TestASavedConfigurationWithDowngradableLoads(t *testing.T) {
+	t.Parallel()
+	if c := load(t, writeFile(t, "storage:\n  downgradable: false\n  pinned_revision: 0\n"), nil); len(c.Warnings) != 1 {
+		t.Errorf("the warnings are %q", c.Warnings)
+	}
+	if _, err := Load(writeFile(t, "storage: {pinned_revision: 9}"), nil, nil); err == nil {
+		t.Error("a pin is accepted that cannot be honoured")
 	}
 }

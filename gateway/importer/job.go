@@ -103,6 +103,21 @@ const (
 	RetryPause                 = 500 * time.Millisecond
 )
 
+// tooOld matches the versions before 0.10.0, whose nodes ignore parts of the importer's requests.
+var tooOld = regexp.MustCompile(`^v?0\.[1-9]\.`)
+
+// CheckRelease refuses a node that is too old. The import itself reports a node that does not
+// respond.
+func (j *Job) CheckRelease(ctx context.Context) error {
+	var node struct {
+		Version string `json:"product_version"`
+	}
+	if j.Get(ctx, "/api/overview", &node) == nil && tooOld.MatchString(node.Version) {
+		return fmt.Errorf("the node at -http runs %.40q; upgrade it to 0.10.0 or later", node.Version)
+	}
+	return nil
+}
+
 func importsPath(vhost string) string { return "/api/polylog/imports/" + url.PathEscape(vhost) }
 
 // Post calls a route of package importapi. body is raw bytes or a value to encode as JSON. The

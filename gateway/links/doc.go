@@ -40,8 +40,4 @@
 //     having a credit of 1.
 //   - Exactly-once forwarding needs no extra state, because a bridge reuses its local session's
 //     packet ids.
-//   - Older Polylog releases lack the extension that tells a stream from a queue. To get the same
-//     information from them, a link deliberately triggers two errors and parses their text. Links
-//     that run on those releases also do this against newer brokers, so a test ensures that the
-//     wording of both errors never changes.
 package links

@@ -22,7 +22,6 @@ type remoteVhost struct {
 	at        uri
 	cluster   string
 	isPolylog bool
-	describes bool // the remote supports queueinfo.Argument
 	isClosed  atomic.Bool
 	anchor    *amqpclient.Channel // an unused channel, which no error can close, so that the connection stays open
 
@@ -40,7 +39,9 @@ func (a *attempt) reachRemote(ctx context.Context, u uri) (*remoteVhost, error) 
 		Connect: func(ctx context.Context) (net.Conn, error) { return a.runner.dial(ctx, u) },
 		Check: func(server message.Table) error {
 			s.cluster, s.isPolylog = textIn(server, "cluster_name"), hasField(server, "polylog_version")
-			s.describes = hasField(server, queueinfo.Property)
+			if s.isPolylog && !hasField(server, queueinfo.Property) {
+				return errors.New("the remote Polylog is too old for a link; upgrade it to 0.10.0 or later")
+			}
 			return nil
 		},
 		Name: "Polylog link " + a.Name, User: u.user, Password: u.password, IsExternal: u.isExternal, Heartbeat: u.heartbeat, Bytes: a.share(),

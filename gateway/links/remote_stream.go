@@ -21,7 +21,7 @@ func (o *pumped) findStart(queue string) (err error) {
 	start, hasStart := a.from.consumerArguments.Get(argStreamOffset)
 	var info queueinfo.Response
 	if o.isPolylog {
-		if info, err = o.queueInfo(queue, hasStart); err != nil {
+		if info, err = o.queueInfo(queue); err != nil {
 			return err
 		}
 	}

@@ -2,21 +2,10 @@ package metrics
 
 import "github.com/polylog-broker/polylog/protocols/stomp"
 
-// ReadSTOMP sets the source of the STOMP statistics, which are nil while STOMP is disabled. The
-// gateway calls it before the first request.
-func (h *handler) ReadSTOMP(read func() *stomp.Figures) {
-	others := h.collector.read
-	h.collector.read = func() *Snapshot {
-		s := others()
-		s.stomp = read()
-		return s
-	}
-}
-
 func ofSTOMP(kind Kind, name, help string, read func(*stomp.Figures) int64) row {
 	return row{Description{Name: "polylog_stomp_" + name, Help: help, Kind: kind}, func(s *Snapshot, out func(float64, ...string)) {
-		if s.stomp != nil {
-			out(float64(read(s.stomp)))
+		if s.STOMP != nil {
+			out(float64(read(s.STOMP)))
 		}
 	}}
 }
@@ -26,8 +15,8 @@ func withSTOMP(r row, read func(*stomp.Figures) int64) row {
 	others := r.read
 	r.read = func(s *Snapshot, out func(float64, ...string)) {
 		others(s, out)
-		if s.stomp != nil {
-			out(float64(read(s.stomp)), "stomp")
+		if s.STOMP != nil {
+			out(float64(read(s.STOMP)), "stomp")
 		}
 	}
 	return r

@@ -50,7 +50,7 @@ type Snapshot struct {
 	AMQP10      amqp10.Figures
 	Kafka       *kafka.Figures
 	MQTT        *mqtt.Figures
-	stomp       *stomp.Figures // see ReadSTOMP
+	STOMP       *stomp.Figures
 	Cluster     *cluster.Figures
 	TLS         TLS
 	Tier        *Tier

@@ -23,6 +23,7 @@ func (g *Gateway) makeFronts() (err error) {
 func (g *Gateway) snapshot() *metrics.Snapshot {
 	problems := g.problems()
 	s := &metrics.Snapshot{
+		STOMP:   g.stompStats(),
 		Version: g.opts.Version, Ready: g.ready() == nil, Failed: g.store.Failure() != nil, Store: g.store.Stats(), Queues: g.views.queues.Figures(),
 		Deaths: g.views.queues.DeathCounts(), Misses: g.views.topics.Misses(), Ends: g.views.topics.Ends(),
 		Groups: g.views.groups.Figures(), Memory: g.store.Memory().Figures(), Delays: g.views.delays.Figures(),

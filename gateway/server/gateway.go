@@ -209,7 +209,6 @@ func (g *Gateway) serveHTTP() {
 // metricsHandler serves the metrics once the log and the views are open.
 func (g *Gateway) metricsHandler() http.Handler {
 	h := metrics.Handler(g.snapshot)
-	h.(stompReader).ReadSTOMP(g.stompStats)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !g.opened.Load() {
 			http.Error(w, "starting", http.StatusServiceUnavailable)

@@ -62,10 +62,6 @@ func (g *Gateway) stompStats() *stomp.Figures {
 	return new(g.stomp.Figures())
 }
 
-// stompReader adds the STOMP statistics to the metrics handler. Snapshot cannot hold them, because
-// their type is internal.
-type stompReader interface{ ReadSTOMP(func() *stomp.Figures) }
-
 func (g *Gateway) stompTraffic() *traffic {
 	f := g.stompStats()
 	if f == nil {

@@ -20,7 +20,7 @@ func TestLinesKeepTheirLevelAndNoLevelCrowdsOutAnother(t *testing.T) {
 	t.Parallel()
 	core, logs := observer.New(zapcore.WarnLevel)
 	logger := partLogger(zap.New(core), "amqp")
-	p := logging.To(logger, nil)
+	p := logging.To(logger)
 	p.Infof("a client came")
 	for i := range 10 * linesMax {
 		p.Warnf("login %d refused", i)

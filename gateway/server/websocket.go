@@ -35,7 +35,7 @@ func (s *secureWebSocket) IsEncrypted() bool       { return true }
 
 // overWebSocket serves a front-end to the pages that websocket.origins allows.
 func (g *Gateway) overWebSocket(f frontEnd, o wsconn.Options) frontEnd {
-	log := logging.To(partLogger(g.log, "websocket"), nil)
+	log := logging.To(partLogger(g.log, "websocket"))
 	o.Origins, o.ClientOf = g.plan.origins, proxyprotocol.ClientOf
 	o.OriginRefused = func(origin string) {
 		log.Warnf("WebSocket origin %.200q is not allowed; add it to websocket.origins", origin)

@@ -2,23 +2,47 @@
 package textfile
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"os"
+	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 )
 
-// Read returns the text of a regular file of at most limit bytes. It removes a byte order mark, and
-// converts UTF-16 with such a mark to UTF-8.
+// ToUTF8 removes a byte order mark, and converts UTF-16 with such a mark. It returns anything else
+// unchanged.
+func ToUTF8(raw []byte) []byte {
+	if len(raw) == 0 || raw[0] < utf8.RuneSelf {
+		return raw // large bodies are not copied
+	}
+	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), raw) // these decoders cannot fail
+	return text
+}
+
+// Check refuses a text that is not in UTF-8. Zero bytes reveal UTF-16 and UTF-32.
+func Check(text []byte) error {
+	number := 0
+	for line := range bytes.Lines(text) {
+		if number++; !utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0 {
+			return fmt.Errorf("line %d is not in UTF-8; save the text as UTF-8", number)
+		}
+	}
+	return nil
+}
+
+// Decode is ToUTF8 followed by Check.
+func Decode(raw []byte) ([]byte, error) {
+	text := ToUTF8(raw)
+	return text, Check(text)
+}
+
+// Read returns the text of a regular file of at most limit bytes, converted by ToUTF8.
 func Read(name string, limit int64) ([]byte, error) {
 	raw, err := ReadRaw(name, limit)
-	if err != nil {
-		return nil, err
-	}
-	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), raw)
-	return text, err
+	return ToUTF8(raw), err
 }
 
 func ReadRaw(name string, limit int64) ([]byte, error) {

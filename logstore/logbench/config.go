@@ -3,6 +3,7 @@ package logbench
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -76,6 +77,6 @@ func (c *Config) open(dir string) (*logstore.Store, error) {
 	return logstore.Open(logstore.Options{
 		Dir:          dir,
 		SegmentBytes: c.Scale.SegmentBytes,
-		Logf:         func(format string, args ...any) { c.Logf("  the log says: "+format, args...) },
+		Logger:       slog.Default(),
 	})
 }

@@ -21,14 +21,10 @@ import (
 type Logger = slog.Logger
 
 // Printer formats lines and gives them a level. The zero value discards them.
-type Printer struct {
-	logger *Logger
-	logf   func(format string, args ...any)
-}
+type Printer struct{ logger *Logger }
 
-// To returns a Printer that writes to logger. If logger is nil, it gives the lines of all levels to
-// logf, which may be nil too.
-func To(logger *Logger, logf func(format string, args ...any)) Printer { return Printer{logger, logf} }
+// To returns a Printer that writes to logger, which may be nil.
+func To(logger *Logger) Printer { return Printer{logger} }
 
 // Infof logs a normal event.
 func (p Printer) Infof(format string, args ...any) { p.printf(slog.LevelInfo, format, args...) }
@@ -46,10 +42,7 @@ func (p Printer) printf(level slog.Level, format string, args ...any) {
 			level = slog.LevelDebug
 		}
 	}
-	switch {
-	case p.logger == nil && p.logf != nil:
-		p.logf(format, args...)
-	case p.logger != nil && p.logger.Enabled(ctx, level):
+	if p.logger != nil && p.logger.Enabled(ctx, level) {
 		p.logger.Log(ctx, level, fmt.Sprintf(format, args...))
 	}
 }

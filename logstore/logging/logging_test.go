@@ -14,7 +14,7 @@ import (
 
 func TestAClosedStoreIsNotLoggedAsAFailure(t *testing.T) {
 	var out strings.Builder
-	p := logging.To(slog.New(slog.NewTextHandler(&out, nil)), nil)
+	p := logging.To(slog.New(slog.NewTextHandler(&out, nil)))
 	p.Warnf("deleting %s: %v", "a", fmt.Errorf("committing: %w", logstore.ErrClosed))
 	if out.Len() > 0 {
 		t.Errorf("logged %q", out.String())

@@ -12,6 +12,7 @@ import (
 
 	client "github.com/rabbitmq/amqp091-go"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/protocols/amqp/wire"
 	"github.com/polylog-broker/polylog/protocols/stream"
 )
@@ -79,5 +80,5 @@ func TestFailedWriteIsALostConnection(t *testing.T) {
 		if strings.Contains(log, "541") || !strings.Contains(log, "lost: write tcp: broken pipe") {
 			t.Errorf("the log says:\n%s", log)
 		}
-	}, func(o *Options) { o.Logf = logf })
+	}, func(o *Options) { o.Logger = seed.Logger(logf) })
 }

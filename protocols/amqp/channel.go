@@ -166,7 +166,7 @@ func (ch *channel) silence() {
 // fail closes the channel with an error. It sends the pending confirms first.
 func (ch *channel) fail(e *exception) error {
 	ch.c.s.counts.channelErrors.Add(1)
-	ch.c.s.o.Logf("connection %s: closing channel %d: %v", ch.c.Name, ch.id, e)
+	ch.c.s.o.log.Infof("connection %s: closing channel %d: %v", ch.c.Name, ch.id, e)
 	await := ch.c.publisher.Uploads(&ch.order)
 	if err := ch.c.flushPublishes(await == nil || await()); err != nil {
 		return explain(err)
@@ -192,7 +192,7 @@ func (ch *channel) drop(tag string, c *consumer) error {
 	ch.remove(tag)
 	err := c.Queue.Load().CancelAfter(ch.c.Waits, func() error { return ch.c.beforeLeaving(c) })
 	if err != nil {
-		ch.c.s.o.Logf("connection %s: cancelling consumer '%s': %v", ch.c.Name, tag, err)
+		ch.c.s.o.log.Infof("connection %s: cancelling consumer '%s': %v", ch.c.Name, tag, err)
 	}
 	return err
 }

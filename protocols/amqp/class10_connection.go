@@ -16,7 +16,7 @@ func (c *connection) general(id wire.MethodID, args []byte) error {
 			return err
 		}
 		if m.ReplyCode != uint16(wire.Success) && m.ReplyCode != 0 {
-			c.s.o.Logf("connection %s: closed by the client: %d %s", c.Name, m.ReplyCode, m.ReplyText)
+			c.s.o.log.Infof("connection %s: closed by the client: %d %s", c.Name, m.ReplyCode, m.ReplyText)
 		}
 		for _, ch := range c.channels { // close-ok must not hide that an earlier method has failed
 			if err := ch.resume(); err != nil {

@@ -148,19 +148,19 @@ func (c *connection) run() {
 		c.sayGoodbye(reported)
 	case errors.Is(writeErr, os.ErrDeadlineExceeded): // closeSocket logs this
 	case writeErr != nil:
-		c.s.o.Logf("connection %s: lost: %v", c.Name, writeErr)
+		c.s.o.log.Infof("connection %s: lost: %v", c.Name, writeErr)
 	case errors.Is(err, os.ErrDeadlineExceeded) && c.opened:
 		c.s.counts.heartbeatsMissed.Add(1)
-		c.s.o.Logf("connection %s: closed after missed heartbeats: nothing received from the client for %v (two intervals)", c.Name, 2*c.heartbeat)
+		c.s.o.log.Infof("connection %s: closed after missed heartbeats: nothing received from the client for %v (two intervals)", c.Name, 2*c.heartbeat)
 	case errors.Is(err, io.EOF) && !c.opened: // probably a port scan or a health check
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		c.s.o.Logf("connection %s: closed, the handshake did not complete within %v", c.Name, c.s.limits.HandshakeTimeout)
+		c.s.o.log.Infof("connection %s: closed, the handshake did not complete within %v", c.Name, c.s.limits.HandshakeTimeout)
 	case errors.Is(err, amqpconn.ErrEvents): // the broker is shutting down, and the handshake is not complete
 	case errors.Is(err, errLogged):
 	case errors.Is(err, errRefused):
 		c.s.o.log.Warnf("connection %s: %v", c.Name, err)
 	default:
-		c.s.o.Logf("connection %s: lost: %v", c.Name, err)
+		c.s.o.log.Infof("connection %s: lost: %v", c.Name, err)
 	}
 	c.takeDown(why)
 	c.awaiting.Wait() // a late event would end the linger

@@ -39,10 +39,9 @@ type Options struct {
 	Epoch   uint64           // the node's epoch in its cluster, which differs between two starts
 	Version string           // the broker's version, which clients get in the server properties
 	Now     func() time.Time // default time.Now
-	// Logger receives the log lines. If it is nil, Logf receives those of all levels. Both may be nil.
+	// Logger receives the log lines. It may be nil.
 	Logger *slog.Logger
-	Logf   func(format string, args ...any)
-	log    logging.Printer // writes to Logger or Logf
+	log    logging.Printer // writes to Logger
 }
 
 // Limits holds the limits of one connection. A zero field means its default.

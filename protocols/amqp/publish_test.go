@@ -496,23 +496,6 @@ func TestErrorsOfTheClientAreNotLost(t *testing.T) {
 	refusedWith(t, <-closed, wire.InternalError)
 }
 
-func TestMoreCopiesThanOneTransactionHoldsAreRefused(t *testing.T) {
-	t.Parallel()
-	_, nodes := newCluster(t, 1) // its order shares no batches, like a cluster with an older member
-	ch := nodes[0].open()
-	var queues []any
-	for i := range 8 {
-		declare(t, ch, fmt.Sprint(i))
-		queues = append(queues, fmt.Sprint(i))
-	}
-	closed := ch.NotifyClose(make(chan *client.Error, 1))
-	p := client.Publishing{Body: make([]byte, 8<<20), Headers: client.Table{"CC": queues}}
-	if err := ch.PublishWithContext(t.Context(), "", "0", false, false, p); err != nil {
-		t.Fatal(err)
-	}
-	refusedWith(t, <-closed, wire.PreconditionFailed)
-}
-
 func TestLargeMessagesThatGatherAreStoredInSeveralTransactions(t *testing.T) {
 	t.Parallel()
 	b := newBroker(t, func(o *Options) { o.Limits.PublishBytes = 64 << 20 })

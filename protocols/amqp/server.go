@@ -44,8 +44,7 @@ func New(o Options) (*Server, error) {
 	if o.Inflow == nil {
 		o.Inflow = new(stream.Inflow)
 	}
-	o.log = logging.To(o.Logger, o.Logf)
-	o.Logf = o.log.Infof
+	o.log = logging.To(o.Logger)
 	s := &Server{o: o, limits: limits, roster: stream.NewRoster[*connection]()}
 	if o.Store.IsFollowing() {
 		s.batchAcksFor, s.refillPatience = amqpconn.BatchAcksFor, amqpconn.RefillPatience

@@ -91,14 +91,14 @@ func newBroker(t testing.TB, lo logstore.Options, change ...func(*Options)) *bro
 	b.queues, err = queue.Open(context.Background(), queue.Options{
 		Node: node, Shared: lo.Sequencer != nil, Store: b.store, Topics: b.topics, Router: b.router, Now: time.Now, After: time.After, Go: func(f func()) { go f() },
 		Undelivered: queue.Keeping{Time: time.Hour, Bytes: 1 << 20},
-		Logf: func(format string, args ...any) {
+		Logger: seed.Logger(func(format string, args ...any) {
 			if strings.Contains(fmt.Sprintf(format, args...), "group-id") {
 				b.groupWarnings.Add(1)
 			}
 			if strings.Contains(fmt.Sprintf(format, args...), "is a queue and a topic") {
 				b.topicWarnings.Add(1)
 			}
-		},
+		}),
 	})
 	b.check(err)
 	if lo.Sequencer != nil { // a node of a cluster finds dealt messages only so

@@ -42,7 +42,7 @@ func New(o Options) (*Server, error) {
 	if o.Inflow == nil {
 		o.Inflow = new(stream.Inflow)
 	}
-	o.log = logging.To(o.Logger, nil)
+	o.log = logging.To(o.Logger)
 	s := &Server{o: o, limits: o.Limits.withDefaults(), roster: stream.NewRoster[*connection](), soleIdle: soleIdle}
 	if o.Store.IsFollowing() {
 		s.batchAcksFor, s.refillPatience = amqpconn.BatchAcksFor, amqpconn.RefillPatience

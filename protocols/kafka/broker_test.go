@@ -113,7 +113,7 @@ func (b *broker) prepare(change func(*Options)) {
 			n, _ := strconv.Atoi(port)
 			return host, int32(n)
 		},
-		Logf: func(format string, args ...any) { t.Logf(format, args...) },
+		Logger: seed.Logger(func(format string, args ...any) { t.Logf(format, args...) }),
 	}
 	b.opts.Transactions = transaction.New(transaction.Options{Store: store, Topics: b.opts.Topics, Producers: producers, Now: time.Now, NewID: rand.Text})
 	if change != nil {

@@ -75,7 +75,7 @@ func FuzzDecode(f *testing.F) {
 // next one.
 func FuzzServe(f *testing.F) {
 	requestSeeds(func(key, version int16, body []byte) { f.Add(key, version, body) })
-	b := startBroker(f, func(o *Options) { o.Logf = nil })
+	b := startBroker(f, func(o *Options) { o.Logger = nil })
 	f.Fuzz(func(t *testing.T, key, version int16, body []byte) {
 		client, conn := net.Pipe()
 		done := make(chan struct{})

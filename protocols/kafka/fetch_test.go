@@ -385,7 +385,7 @@ func TestFetchMeetsDamage(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { store.Close() })
-		o.Store, o.Logf = store, nil
+		o.Store, o.Logger = store, nil
 		o.Topics = topic.Open(topic.Options{Store: store, Now: time.Now, NewID: func() topic.ID { return topic.ID{1} }})
 	})
 	tp := b.topic("example", nil)

@@ -92,10 +92,9 @@ type Options struct {
 
 	Limits Limits
 	Now    func() time.Time // default time.Now
-	// Logger receives the log lines. If it is nil, Logf receives those of all levels. Both may be nil.
+	// Logger receives the log lines. It may be nil.
 	Logger *slog.Logger
-	Logf   func(format string, args ...any)
-	log    logging.Printer // writes to Logger or Logf
+	log    logging.Printer // writes to Logger
 
 	holdLimit  time.Duration // how long a request waits for a majority; default commitPatience
 	readerIdle time.Duration // after this long without a fetch, a reader counts as new; default readerIdle
@@ -152,6 +151,5 @@ func (o *Options) setDefaults() {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
-	o.log = logging.To(o.Logger, o.Logf)
-	o.Logf = o.log.Infof
+	o.log = logging.To(o.Logger)
 }

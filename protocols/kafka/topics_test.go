@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -349,7 +350,9 @@ func TestDeleteTopics(t *testing.T) {
 func TestCollidingNamesAreToldOf(t *testing.T) {
 	t.Parallel()
 	lines := make(chan string, 100)
-	b := startBroker(t, func(o *Options) { o.Logf = func(format string, args ...any) { lines <- fmt.Sprintf(format, args...) } })
+	b := startBroker(t, func(o *Options) {
+		o.Logger = seed.Logger(func(format string, args ...any) { lines <- fmt.Sprintf(format, args...) })
+	})
 	b.topic("a.b", nil)
 	b.dial().ask(createRequest(7, wished("a_b", 1, 1)))
 	select {

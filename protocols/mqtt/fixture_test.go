@@ -15,6 +15,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/logtest"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -102,7 +103,7 @@ func (b *broker) start() {
 	v, o := b.view, b.options
 	v.Router, err = exchange.Open(b.t.Context(), exchange.Options{Topics: b.topics, NewID: newID})
 	must(b.t, err)
-	v.Topics, v.NewID, v.Logf = b.topics, rand.Text, b.logf
+	v.Topics, v.NewID, v.Logger = b.topics, rand.Text, seed.Logger(b.logf)
 	v.Now, v.After, v.Go = time.Now, time.After, func(f func()) { go f() }
 	if b.rights {
 		b.table = openTable(b.t, store)
@@ -110,7 +111,7 @@ func (b *broker) start() {
 	} else {
 		o.Logins = b.openLogins()
 	}
-	o.Sessions, o.Version, o.Logf = session.Open(v), "test", b.t.Logf
+	o.Sessions, o.Version, o.Logger = session.Open(v), "test", seed.Logger(b.t.Logf)
 	server := New(o)
 	b.sessions, b.server = o.Sessions, server
 

@@ -40,10 +40,9 @@ type Options struct {
 	Quotas    *quota.Table     // nil: no client is throttled
 	Clients   *stream.Registry // lists the connections for operators, and may refuse one; may be nil
 	Version   string           // the broker's version
-	// Logger receives the log lines. If it is nil, Logf receives those of all levels. Both may be nil.
+	// Logger receives the log lines. It may be nil.
 	Logger *slog.Logger
-	Logf   func(format string, args ...any)
-	log    logging.Printer // writes to Logger or Logf
+	log    logging.Printer // writes to Logger
 }
 
 // Limits holds the limits of one client. A zero field means its default.
@@ -75,8 +74,7 @@ type Server struct {
 
 // New returns a server. Its owner calls PublishSystem regularly.
 func New(o Options) *Server {
-	o.log = logging.To(o.Logger, o.Logf)
-	o.Logf = o.log.Infof
+	o.log = logging.To(o.Logger)
 	l := &o.Limits
 	l.PacketMax, l.ReceiveMax = cmp.Or(l.PacketMax, 16<<20), cmp.Or(l.ReceiveMax, 1024)
 	l.ConnectTimeout, l.WriteTimeout = cmp.Or(l.ConnectTimeout, 10*time.Second), cmp.Or(l.WriteTimeout, time.Minute)

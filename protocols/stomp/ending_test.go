@@ -54,7 +54,7 @@ func TestADroppedSocketIsLoggedIfMessagesGoBack(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			single(t, func(t *testing.T, n *node) {
 				var log strings.Builder
-				n.log = logging.To(slog.New(slog.NewTextHandler(&log, nil)), nil)
+				n.log = logging.To(slog.New(slog.NewTextHandler(&log, nil)))
 				c := n.connect()
 				c.write("SEND destination:q", test.frames[0])
 				c.expect("MESSAGE")

@@ -57,7 +57,7 @@ type Server struct {
 }
 
 func New(o Options) *Server {
-	return &Server{o: o, log: logging.To(o.Logger, nil), roster: stream.NewRoster[*connection]()}
+	return &Server{o: o, log: logging.To(o.Logger), roster: stream.NewRoster[*connection]()}
 }
 
 // Handle serves one connection until it ends, and closes it.

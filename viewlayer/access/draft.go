@@ -12,7 +12,7 @@ import (
 // Draft returns a copy of the table for trying changes. It stores and logs nothing, and does not
 // follow the log. It belongs to one goroutine, and its principals do not follow its changes.
 func (t *Table) Draft() *Table {
-	d := &Table{opts: t.opts, log: logging.To(nil, nil), rows: newRows(), drafted: map[string]bool{}}
+	d := &Table{opts: t.opts, log: logging.To(nil), rows: newRows(), drafted: map[string]bool{}}
 	d.opts.Logger, d.opts.Audit = nil, nil
 	d.isRuled.Store(t.isRuled.Load())
 	d.originsOf.Store(t.originsOf.Load())

@@ -75,7 +75,7 @@ type Table struct {
 
 // Open reads the table from the store. The error is an *InvalidError for a row of the options.
 func Open(o Options) (*Table, error) {
-	t := &Table{opts: o, log: logging.To(o.Logger, nil)}
+	t := &Table{opts: o, log: logging.To(o.Logger)}
 	if t.opts.File = "the broker's settings"; o.File != "" {
 		t.opts.File += " (" + o.File + ")"
 	}

@@ -140,16 +140,6 @@ func (c *Check) hasMoved(key string, e entry) bool {
 	return known && e != before && e.shard == 0 && e.offset > 0
 }
 
-// Locate makes the next IsDuplicate of a key find a message that was not located yet.
-//
-// Deprecated: Locate misses a message that moves to the tail. Use Watch and IsOutdated.
-func (c *Check) Locate(ctx context.Context, queue *topic.Topic, key string) error {
-	if raw, known := c.store.Get(key); !known || c.now < decode(raw).until {
-		return nil
-	}
-	return locate(ctx, c.store, queue)
-}
-
 // IsDuplicate reports whether the id of a Key is in use.
 func (c *Check) IsDuplicate(ctx context.Context, key string) (bool, error) {
 	c.read, _ = c.store.Get(key)

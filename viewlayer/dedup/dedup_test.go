@@ -187,17 +187,6 @@ func TestAnIDIsTakenWhileItsMessageWaitsBehindAnOpenTransaction(t *testing.T) {
 	s.sweepLeaves(idPrefix, 2)
 }
 
-func TestLocateFindsAWaitingMessage(t *testing.T) {
-	t.Parallel()
-	s := newStand(t)
-	s.publish("a")
-	c, key := NewCheck(s.store, s.now+window), Key(s.queue, []byte("a"))
-	s.must(c.Locate(t.Context(), s.queue, key))
-	if duplicate, err := c.IsDuplicate(t.Context(), key); !duplicate || err != nil {
-		t.Errorf("got %v, %v", duplicate, err)
-	}
-}
-
 func TestAKafkaRecordDoesNotFreeTheIDThatItHasCopied(t *testing.T) {
 	t.Parallel()
 	s, b := newStand(t), record.NewBuilder()

@@ -71,7 +71,7 @@ func (s *stand) start() {
 	topics := topic.Open(topic.Options{Store: store, Now: now, NewID: newID})
 	router, err := exchange.Open(s.t.Context(), exchange.Options{Topics: topics, NewID: newID})
 	s.must(err)
-	s.Scheduler = NewScheduler(Options{Topics: topics, Router: router, Now: now, After: time.After, Logf: s.t.Errorf})
+	s.Scheduler = NewScheduler(Options{Topics: topics, Router: router, Now: now, After: time.After, Logger: seed.Logger(s.t.Errorf)})
 }
 
 func (s *stand) bind(name string) *topic.Topic {

@@ -19,9 +19,8 @@ type Options struct {
 	Router *exchange.Router
 	Now    func() time.Time
 	After  func(time.Duration) <-chan time.Time
-	// Logger receives the log lines. If it is nil, Logf receives those of all levels. Both may be nil.
+	// Logger receives the log lines. It may be nil.
 	Logger *logging.Logger
-	Logf   func(format string, args ...any)
 }
 
 // Scheduler releases delayed messages. One goroutine calls Await and Release; any may call Figures.

@@ -243,7 +243,7 @@ func (st *step) openDue(ctx context.Context) (released int, err error) {
 		case isTooLarge(err) && st.records > 1:
 			return 0, err
 		case err != nil: // the message would fail again, and block all others
-			logging.To(st.opts.Logger, st.opts.Logf).Errorf("a delayed message cannot be stored and is dropped: %v", err)
+			logging.To(st.opts.Logger).Errorf("a delayed message cannot be stored and is dropped: %v", err)
 			st.unstorable++
 		case routed:
 			released++

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 // tellsUnbound returns a function that reports how often AfterUnbound has called back for a queue.
@@ -30,7 +31,7 @@ func TestAFollowerTellsOfTheLastBindingThatAnotherNodeRemoves(t *testing.T) {
 		s.bind("x", "q", "k")
 		s.bind("amq.direct", "deleted", "k")
 		second := s.bind("amq.direct", "q", "k")
-		other, err := Open(t.Context(), Options{Topics: s.catalog(s.store), NewID: s.nextID, Logf: t.Errorf})
+		other, err := Open(t.Context(), Options{Topics: s.catalog(s.store), NewID: s.nextID, Logger: seed.Logger(t.Errorf)})
 		s.must(err)
 		ctx, stop := context.WithCancel(t.Context())
 		var following sync.WaitGroup

@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -91,7 +92,7 @@ func TestUnreadableKeysAreReportedAndKept(t *testing.T) {
 	t.Parallel()
 	s := newStand(t, "q")
 	reports := 0
-	s.log = logging.To(nil, func(string, ...any) { reports++ })
+	s.log = logging.To(seed.Logger(func(string, ...any) { reports++ }))
 	s.declare("x", Fanout)
 	s.bind("x", "q", "")
 	s.bind("amq.direct", "q", "k")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -152,7 +153,7 @@ func TestBindingsFromBeforeSelectorsKeepTheirMeaning(t *testing.T) {
 		s.must(err)
 		raw, err := encodeBinding(Topic, &b, false)
 		s.must(errors.Join(err, s.commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.Put(key, raw)}})))
-		s.Router, err = Open(t.Context(), Options{Topics: s.topics, NewID: s.nextID, Logf: t.Logf})
+		s.Router, err = Open(t.Context(), Options{Topics: s.topics, NewID: s.nextID, Logger: seed.Logger(t.Logf)})
 		s.must(errors.Join(err, s.Bind(t.Context(), b))) // its application starts again
 		s.expect("q", "amq.topic", "k", "n", 2)
 		s.must(s.Unbind(t.Context(), b))

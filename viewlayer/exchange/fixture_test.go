@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -44,7 +45,7 @@ func (s *stand) catalog(store *logstore.Store) *topic.Catalog {
 func (s *stand) start() {
 	store, err := logstore.Open(logstore.Options{Dir: "log", FS: s.fs, SegmentBytes: 1 << 20})
 	s.must(err)
-	s.Router, err = Open(s.t.Context(), Options{Topics: s.catalog(store), NewID: s.nextID, Logf: s.t.Errorf})
+	s.Router, err = Open(s.t.Context(), Options{Topics: s.catalog(store), NewID: s.nextID, Logger: seed.Logger(s.t.Errorf)})
 	s.must(err)
 }
 

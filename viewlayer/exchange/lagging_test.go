@@ -29,7 +29,7 @@ func TestALaggingNodeAnswersByWhatAnotherHasDeclared(t *testing.T) {
 				store, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), Sequencer: o})
 				s.must(err)
 				t.Cleanup(func() { store.Close() })
-				s.Router, err = Open(ctx, Options{Topics: ahead.catalog(store), NewID: ahead.nextID, Logf: t.Logf})
+				s.Router, err = Open(ctx, Options{Topics: ahead.catalog(store), NewID: ahead.nextID, Logger: seed.Logger(t.Logf)})
 				s.must(err)
 			}
 			open(ahead, order)

@@ -30,9 +30,8 @@ type Options struct {
 	Node string
 	// EraseAfter is logstore.Options.EraseAfter. It limits how long routing keys are remembered.
 	EraseAfter time.Duration
-	// Logger receives the log lines. If it is nil, Logf receives those of all levels. Both may be nil.
+	// Logger receives the log lines. It may be nil.
 	Logger *logging.Logger
-	Logf   func(format string, args ...any)
 }
 
 // Router manages the exchanges and bindings of all namespaces. It is safe for concurrent use.
@@ -67,7 +66,7 @@ type Router struct {
 // Open loads the exchanges of a catalog's store. A node that is not in a cluster also deletes its
 // transient exchanges, and finishes the deletions that a crash interrupted.
 func Open(ctx context.Context, o Options) (*Router, error) {
-	r := &Router{store: o.Topics.Store(), topics: o.Topics, newID: o.NewID, log: logging.To(o.Logger, o.Logf), seed: o.NewID()}
+	r := &Router{store: o.Topics.Store(), topics: o.Topics, newID: o.NewID, log: logging.To(o.Logger), seed: o.NewID()}
 	r.deadLetters, r.resume, r.turnstile = o.DeadLetters, o.Resume, turnstile.New()
 	r.publishes = recent.New(r.store, r.topics.Now, o.Node, o.EraseAfter)
 	r.topics.Attach(r)

@@ -7,13 +7,14 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 func TestGroupLimitIsLoggedOnceAndStopsOnlyJoins(t *testing.T) {
 	t.Parallel()
 	s := newStage(t, Options{GroupsMax: 1})
 	var log strings.Builder
-	s.c.opts.log = logging.To(nil, func(format string, args ...any) { fmt.Fprintf(&log, format, args...) })
+	s.c.opts.log = logging.To(seed.Logger(func(format string, args ...any) { fmt.Fprintf(&log, format, args...) }))
 	for _, command := range []string{"join A", "join B group=h", "join C group=i"} {
 		s.play(command)
 	}

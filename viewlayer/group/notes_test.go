@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 func TestTheLogNamesAMemberThatFallsSilentDuringARebalance(t *testing.T) {
 	t.Parallel()
 	var lines []string
-	s := newStage(t, Options{Logf: func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }})
+	s := newStage(t, Options{Logger: seed.Logger(func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) })})
 	for _, command := range []string{
 		"join A session=10s rebalance=30s", "pass 3s", "sync A assign=A:all", "join B session=20s rebalance=30s", "pass 11s",
 	} {

@@ -100,7 +100,7 @@ func (c *Coordinator) takeOver() bool {
 		return true
 	}
 	if err := c.catchUp(); err != nil {
-		c.opts.Logf("cannot take over group coordination yet: %v", err)
+		c.opts.log.Infof("cannot take over group coordination yet: %v", err)
 		return false
 	}
 	if err := c.readAll(); err != nil {

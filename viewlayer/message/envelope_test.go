@@ -124,7 +124,8 @@ func TestOnlyTheUserIDOfAnotherIsDropped(t *testing.T) {
 		m.Properties.Flags, m.Properties.UserID = m.Properties.Flags|message.FlagUserID, []byte("ann")
 		rec, _ := publish(t, &message.Converter{TextHeaders: i%2 == 0}, published(t, m), 1)
 		for _, user := range []string{"ann", "bob"} {
-			_, otherUser := (&message.Screen{User: user}).Pass(&rec)
+			screened := remade(t, rec, headersOf(rec)) // Pass marks the record
+			_, otherUser := (&message.Screen{User: user}).Pass(&screened)
 			if otherUser != (user == "bob") || message.Impersonates(rec, user) != otherUser {
 				t.Fatalf("%q from %s is misjudged", spelled(rec), user)
 			}

@@ -71,7 +71,7 @@ type Table struct {
 
 // Open returns the table of a store. One node of a cluster must run a Finisher.
 func Open(o Options) *Table {
-	return &Table{store: o.Store, newID: o.NewID, log: logging.To(o.Logger, nil)}
+	return &Table{store: o.Store, newID: o.NewID, log: logging.To(o.Logger)}
 }
 
 // Attach registers a view to which the policies are applied. Call it before using the table.

@@ -87,7 +87,7 @@ func (c *crowd) start(name string) *stand {
 		return timer(d)
 	}
 	if s.v, err = Open(context.Background(), Options{
-		Store: store, Topics: s.topics, Router: routerOf(c.t, s.topics), Node: name, Epoch: epoch, Shared: true, Now: s.now, After: after, Go: func(f func()) { go f() }, Logf: c.t.Logf,
+		Store: store, Topics: s.topics, Router: routerOf(c.t, s.topics), Node: name, Epoch: epoch, Shared: true, Now: s.now, After: after, Go: func(f func()) { go f() }, Logger: seed.Logger(c.t.Logf),
 		Suspects: func() []offers.Suspect {
 			if s := c.suspect.Load(); s != nil && s.Node != name {
 				return []offers.Suspect{*s}

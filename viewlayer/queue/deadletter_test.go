@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -54,7 +55,7 @@ func (s *stand) expectAll(queue string, want ...string) {
 func TestDeathsAreCountedAndLoggedPerQueueAndReason(t *testing.T) {
 	t.Parallel()
 	var lines atomic.Int64
-	s := newStand(t, func(o *Options) { o.Logf = func(string, ...any) { lines.Add(1) } })
+	s := newStand(t, func(o *Options) { o.Logger = seed.Logger(func(string, ...any) { lines.Add(1) }) })
 	s.declare("q", lettersTo("dead", "x-max-length", 2)...)
 	s.publish("q", "no target")
 	s.rejectAll("q")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/record"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -37,7 +38,7 @@ func TestADelayedRecordKeepsItsQueueFromBeingEmpty(t *testing.T) {
 	s := newStand(t)
 	s.declare("q")
 	s.declare("other")
-	delays := delay.NewScheduler(delay.Options{Topics: s.topics, Router: s.v.router, Now: s.v.now, After: time.After, Logf: t.Errorf})
+	delays := delay.NewScheduler(delay.Options{Topics: s.topics, Router: s.v.router, Now: s.v.now, After: time.After, Logger: seed.Logger(t.Errorf)})
 	s.v.AttachDelayed(delays.CountFor)
 	s.delayRecord("q")
 	for _, place := range []string{"the inbox", "a bucket"} {
@@ -71,7 +72,7 @@ func TestADeletionLosesNothingThatArrivesAfterItsChecks(t *testing.T) {
 		looked()
 		return nil
 	})
-	delays := delay.NewScheduler(delay.Options{Topics: s.topics, Router: s.v.router, Now: s.v.now, After: time.After, Logf: t.Errorf})
+	delays := delay.NewScheduler(delay.Options{Topics: s.topics, Router: s.v.router, Now: s.v.now, After: time.After, Logger: seed.Logger(t.Errorf)})
 	s.v.AttachDelayed(func(ctx context.Context, t *topic.Topic) (int64, error) {
 		defer looked()
 		return delays.CountFor(ctx, t)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -25,7 +26,7 @@ func (h *featureHistory) startDelays() {
 		Namespace: "/", Name: "later", Type: exchange.Delayed, Durable: true, Arguments: table("x-delayed-type", "fanout"),
 	}))
 	h.check(router.Bind(ctx, exchange.Binding{Namespace: "/", Source: "later", Destination: "q"}))
-	h.delays = delay.NewScheduler(delay.Options{Topics: h.topics, Router: router, Now: h.nowAndCopy, After: time.After, Logf: h.t.Errorf})
+	h.delays = delay.NewScheduler(delay.Options{Topics: h.topics, Router: router, Now: h.nowAndCopy, After: time.After, Logger: seed.Logger(h.t.Errorf)})
 }
 
 func (h *featureHistory) publishDelayed() {

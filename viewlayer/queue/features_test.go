@@ -72,7 +72,7 @@ func (h *featureHistory) openStore(disk *vfs.Mem) *logstore.Store {
 
 func (h *featureHistory) start(disk *vfs.Mem) {
 	h.disk, h.store = disk, h.openStore(disk)
-	h.topics, h.v = h.open("n1", func(o *Options) { o.Now, o.Logf = h.nowAndCopy, nil })
+	h.topics, h.v = h.open("n1", func(o *Options) { o.Now, o.Logger = h.nowAndCopy, nil })
 	h.declare("q", h.m.arguments()...)
 	// Trims in the background would make the history depend on the scheduler.
 	h.v.states.of(h.find("q").t).trimsDue.Add(1)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -62,7 +63,7 @@ func (s *stand) open(node string, change ...func(*Options)) (*topic.Catalog, *Vi
 		return topic.ID([]byte(fmt.Sprintf("%s-%013d", node[:2], s.ids.Add(1))))
 	}})
 	o := Options{
-		Store: s.store, Topics: topics, Router: routerOf(s.t, topics), Node: node, Now: s.now, After: time.After, Go: func(f func()) { go f() }, Logf: s.t.Logf,
+		Store: s.store, Topics: topics, Router: routerOf(s.t, topics), Node: node, Now: s.now, After: time.After, Go: func(f func()) { go f() }, Logger: seed.Logger(s.t.Logf),
 	}
 	for _, f := range change {
 		f(&o)

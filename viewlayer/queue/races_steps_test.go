@@ -13,6 +13,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/racetest"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/group"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -47,7 +48,7 @@ func newRacer(t *testing.T, store *logstore.Store, name string) *racer {
 	r.v, err = Open(r.ctx, Options{
 		Store: store, Topics: r.topics, Router: routerOf(t, r.topics), Node: name, Shared: true,
 		Undelivered: Keeping{Time: time.Hour, Bytes: 1 << 30},
-		Now:         time.Now, After: after, Go: func(f func()) { go f() }, Logf: t.Logf,
+		Now:         time.Now, After: after, Go: func(f func()) { go f() }, Logger: seed.Logger(t.Logf),
 	})
 	r.check(err)
 	r.worker = r.holder("worker")
@@ -306,11 +307,7 @@ func (r *racer) groupSteps() racetest.Steps {
 			if slices.Contains(words, "last") {
 				part = 1
 			}
-			txn, err := r.v.RestartingShare(r.ctx, q.t, "q", map[int]int64{part: offsetIn(words)})
-			if err != nil {
-				return err
-			}
-			return racetest.ErrorOf(r.store.Commit(r.ctx, txn))
+			return r.v.ResetShare(r.ctx, groupWithoutMembers{r.store}, q.t, "q", map[int]int64{part: offsetIn(words)})
 		}),
 		"share-take": r.on(func(q *Queue, _ []string) any {
 			share, err := r.v.shares.takenBy(q.t, "q")
@@ -327,4 +324,19 @@ func (r *racer) groupSteps() racetest.Steps {
 			return result
 		}),
 	}
+}
+
+// groupWithoutMembers is a share group that begins at the first offsets.
+type groupWithoutMembers struct{ store *logstore.Store }
+
+func (groupWithoutMembers) ShareBeginning(_ context.Context, _ string, t *topic.Topic) ([]int64, error) {
+	return make([]int64, len(t.Shards)), nil
+}
+
+func (g groupWithoutMembers) ChangeShareGroup(ctx context.Context, _, _ string, change func() (logstore.Txn, error)) error {
+	txn, err := change()
+	if err != nil {
+		return err
+	}
+	return racetest.ErrorOf(g.store.Commit(ctx, txn))
 }

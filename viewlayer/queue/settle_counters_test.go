@@ -5,6 +5,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 func TestWhichQueuesShowCounters(t *testing.T) {
@@ -28,11 +30,11 @@ func TestEndlessRequeuesAreLoggedOnce(t *testing.T) {
 	t.Parallel()
 	var lines atomic.Int32
 	s := newStand(t, func(o *Options) {
-		o.Logf = func(format string, args ...any) {
+		o.Logger = seed.Logger(func(format string, args ...any) {
 			if strings.Contains(fmt.Sprintf(format, args...), "requeued 1000 times") {
 				lines.Add(1)
 			}
-		}
+		})
 	})
 	s.declare("q", "x-queue-type", "quorum")
 	s.publish("q", "a", "b")

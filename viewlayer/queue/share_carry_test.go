@@ -56,29 +56,3 @@ func TestAShareStaysClosedOnlyWhileAnAdoptionMayBeUnderWay(t *testing.T) {
 		t.Error("the share stays closed")
 	}
 }
-
-func TestRestartingAShareGoesBackToItsStartOffset(t *testing.T) {
-	t.Parallel()
-	s := newStand(t)
-	tp := s.createAs(topic.Explicit, "q", 1)
-	s.publish("q", "a", "b", "c")
-	restart := func(starts map[int]int64, want SharePosition) {
-		t.Helper()
-		txn, err := s.v.RestartingShare(t.Context(), tp, "g", starts)
-		s.check(err)
-		_, err = s.store.Commit(t.Context(), txn)
-		s.check(err)
-		if got, err := s.v.SharePositions(t.Context(), "/", "g"); err != nil || got[tp.ID][0] != want {
-			t.Errorf("after a restart at %v the group is at %v (%v), want %v", starts, got[tp.ID], err, want)
-		}
-	}
-	restart(nil, SharePosition{Start: 3})
-	restart(map[int]int64{0: 1}, SharePosition{Start: 1, Lag: 2})
-	share, err := s.v.shares.takenBy(tp, "g")
-	s.check(err)
-	q, err := s.v.queue(share)
-	s.check(err)
-	_, _, err = q.Get(t.Context(), s.holder("member"), false, func(*Delivery) {})
-	s.check(err)
-	restart(nil, SharePosition{Start: 1, Lag: 2})
-}

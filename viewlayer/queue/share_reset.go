@@ -38,36 +38,9 @@ func (s *shares) reset(ctx context.Context, groups ShareGroups, t *topic.Topic, 
 	})
 }
 
-// RestartingShare returns a transaction that makes a group read t again from the given offsets, by
-// partition. In the other partitions it continues from its start offset, or from the end if it has
-// none. The group must have no members.
-//
-// Deprecated: use ResetShare, which also keeps what is settled above a start offset.
-func (v *View) RestartingShare(ctx context.Context, t *topic.Topic, group string, starts map[int]int64) (logstore.Txn, error) {
-	return v.shares.restarting(ctx, t, group, starts)
-}
-
-func (s *shares) restarting(ctx context.Context, t *topic.Topic, group string, starts map[int]int64) (logstore.Txn, error) {
-	if err := canShare(t, group); err != nil {
-		return logstore.Txn{}, err
-	}
-	atTheEnd := func(_ context.Context, _ string, t *topic.Topic) (ends []int64, err error) {
-		for _, sh := range t.Shards {
-			_, end, err := s.v.store.Bounds(sh)
-			if err != nil {
-				return nil, err
-			}
-			ends = append(ends, end)
-		}
-		return ends, nil
-	}
-	return s.planReset(ctx, atTheEnd, t, group, starts, nil)
-}
-
 type shareBeginning func(ctx context.Context, group string, t *topic.Topic) ([]int64, error)
 
-// planReset returns the transaction that replaces a group's share. If c is nil, each partition
-// without a new start is rewound to its first unsettled message.
+// planReset returns the transaction that replaces a group's share.
 func (s *shares) planReset(ctx context.Context, beginning shareBeginning, t *topic.Topic, group string, starts map[int]int64, c *carry) (txn logstore.Txn, err error) {
 	if t, err = s.v.topics.FindID(t.ID); err != nil {
 		return txn, err
@@ -86,8 +59,6 @@ func (s *shares) planReset(ctx context.Context, beginning shareBeginning, t *top
 				return txn, err
 			}
 			parts[part] = progress{cursor: min(max(start, 0), end)}
-		} else if open := parts[part].open; c == nil && len(open) > 0 {
-			parts[part].cursor = open[0].First
 		}
 		cursors[part] = parts[part].cursor
 		if began != nil {
@@ -100,9 +71,7 @@ func (s *shares) planReset(ctx context.Context, beginning shareBeginning, t *top
 	}
 	txn.If = append(txn.If, logstore.KeyUnchanged(key, old), t.Unchanged())
 	txn.MakesRoom = true // the requeue records replace those of the old share
-	if c != nil {
-		err = c.plan(s.v, share, parts[:len(cursors)], &txn)
-	}
+	err = c.plan(s.v, share, parts[:len(cursors)], &txn)
 	return txn, err
 }
 

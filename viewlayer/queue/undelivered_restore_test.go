@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -26,11 +27,11 @@ func TestUnroutableMessagesAfterARestoreAreBoundedAndEvictedFirst(t *testing.T) 
 	t.Parallel()
 	var warnings atomic.Int64
 	s := newStand(t, keepingAnHour, func(o *Options) {
-		o.Logf = func(format string, _ ...any) {
+		o.Logger = seed.Logger(func(format string, _ ...any) {
 			if strings.Contains(format, "dropping further unroutable") {
 				warnings.Add(1)
 			}
-		}
+		})
 	})
 	k := &s.v.keeping
 	s.declare("q", "x-dead-letter-exchange", "dlx")

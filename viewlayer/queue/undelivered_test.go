@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -338,7 +339,7 @@ func TestDelayedMessagesAreKeptForManyFullQueues(t *testing.T) {
 	s.check(g.Commit(t.Context(), s.store, logstore.Txn{}))
 	s.check(s.v.router.Delete(t.Context(), "/", "private", false))
 	s.clock.Add(1000)
-	s.check(delay.NewScheduler(delay.Options{Topics: s.topics, Router: s.v.router, Now: s.now, After: time.After, Logf: t.Errorf}).Release(t.Context()))
+	s.check(delay.NewScheduler(delay.Options{Topics: s.topics, Router: s.v.router, Now: s.now, After: time.After, Logger: seed.Logger(t.Errorf)}).Release(t.Context()))
 	if kept, lost := s.ended(topic.Kept), s.ended(topic.Lost); kept != queues*messages || lost > 0 {
 		t.Errorf("%d are kept and %d lost, want %d and none", kept, lost, queues*messages)
 	}

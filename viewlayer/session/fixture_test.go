@@ -14,6 +14,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/logtest"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/logstore/vfs"
 	"github.com/polylog-broker/polylog/viewlayer/epoch"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
@@ -68,7 +69,7 @@ func (c *testCluster) start() {
 		o := Options{
 			Topics: topic.Open(topic.Options{Store: store, Now: time.Now, NewID: newID}), Rules: c.rules, Restored: c.restored,
 			Node: fmt.Sprint("n", i), Epoch: epoch, Dead: func(_ string, e uint64) bool { return e < epoch },
-			NewID: rand.Text, Now: time.Now, After: time.After, Go: func(f func()) { go f() }, Logf: c.t.Logf,
+			NewID: rand.Text, Now: time.Now, After: time.After, Go: func(f func()) { go f() }, Logger: seed.Logger(c.t.Logf),
 		}
 		o.Router, err = exchange.Open(c.t.Context(), exchange.Options{Topics: o.Topics, NewID: newID})
 		must(c.t, err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/racetest"
+	"github.com/polylog-broker/polylog/logstore/seed"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -33,7 +34,7 @@ func openRacer(t *testing.T, store *logstore.Store, name string) racetest.Steps 
 	o := Options{
 		Topics: topic.Open(topic.Options{Store: store, Now: time.Now, NewID: newID}), Node: name, Epoch: 1,
 		Dead:  func(string, uint64) bool { return r.isOtherDead.Load() },
-		NewID: rand.Text, Now: time.Now, After: time.After, Go: func(f func()) { go f() }, Logf: t.Logf,
+		NewID: rand.Text, Now: time.Now, After: time.After, Go: func(f func()) { go f() }, Logger: seed.Logger(t.Logf),
 	}
 	var err error
 	o.Router, err = exchange.Open(t.Context(), exchange.Options{Topics: o.Topics, NewID: newID})

@@ -118,7 +118,7 @@ func (v *View) storeRules() error {
 		})
 	}
 	if err == nil {
-		v.opts.Logf("mqtt.rules have changed: %d are in effect", len(rs.current))
+		v.opts.log.Infof("mqtt.rules have changed: %d are in effect", len(rs.current))
 	}
 	if err = unlessConflict(err); err == nil {
 		_, err = v.rules()

@@ -52,10 +52,9 @@ type Options struct {
 	Now   func() time.Time
 	After func(time.Duration) <-chan time.Time
 	Go    func(func())
-	// Logger receives the log lines. If it is nil, Logf receives those of all levels. Both may be nil.
+	// Logger receives the log lines. It may be nil.
 	Logger *logging.Logger
-	Logf   func(format string, args ...any)
-	log    logging.Printer // writes to Logger or Logf
+	log    logging.Printer // writes to Logger
 }
 
 // Limits bound what sessions may hold. Zero means the default.
@@ -129,8 +128,7 @@ type place struct{ namespace, home string }
 
 // Open starts the view. One node of a cluster must call Sweep regularly.
 func Open(o Options) *View {
-	o.log = logging.To(o.Logger, o.Logf)
-	o.Logf = o.log.Infof
+	o.log = logging.To(o.Logger)
 	l := &o.Limits
 	l.InFlight, l.Subscriptions = cmp.Or(l.InFlight, 256), cmp.Or(l.Subscriptions, 10_000)
 	l.QoS0Backlog, l.Partitions = cmp.Or(l.QoS0Backlog, 100_000), cmp.Or(l.Partitions, 1)

@@ -88,7 +88,7 @@ func NewOwner(store *logstore.Store, opts OwnerOptions) *Owner {
 		b = bucketretry.New(b, opts.After)
 	}
 	return &Owner{
-		store: store, bucket: b, opts: opts, log: logging.To(opts.Logger, nil),
+		store: store, bucket: b, opts: opts, log: logging.To(opts.Logger),
 		rounds: waitlock.New(), sweeping: waitlock.New(), taking: waitlock.New(), trying: waitlock.New(),
 		uploaded: map[string]bool{},
 	}

@@ -9,12 +9,13 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore/bucket/pieces"
 	"github.com/polylog-broker/polylog/logstore/logging"
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 func TestLateSnapshotWarningSaysWhatIsMissing(t *testing.T) {
 	t.Parallel()
 	var line string
-	o := &Owner{log: logging.To(nil, func(format string, args ...any) { line = fmt.Sprintf(format, args...) })}
+	o := &Owner{log: logging.To(seed.Logger(func(format string, args ...any) { line = fmt.Sprintf(format, args...) }))}
 	a := &attempt{o: o, listed: map[string]int64{pieces.Folder("") + "here": 1}}
 	of := func(size int64, sum string) *Snapshot {
 		return &Snapshot{Files: []snapshotFile{{Size: size, Pieces: []string{sum}}}}

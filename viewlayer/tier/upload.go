@@ -83,7 +83,7 @@ func NewUploader(o UploaderOptions) *Uploader {
 	if o.Nodes == nil {
 		o.Nodes = func() (int32, []int32) { return 0, nil }
 	}
-	return &Uploader{opts: o, store: o.Topics.Store(), log: logging.To(o.Logger, nil), width: 1}
+	return &Uploader{opts: o, store: o.Topics.Store(), log: logging.To(o.Logger), width: 1}
 }
 
 // Waiting returns how many bytes are due and not uploaded. A node that does not lead counts only

@@ -48,7 +48,7 @@ type Coordinator struct {
 // New returns a Coordinator.
 func New(opts Options) *Coordinator {
 	opts.TimeoutMax, opts.IDExpiry = cmp.Or(opts.TimeoutMax, 15*time.Minute), cmp.Or(opts.IDExpiry, 7*24*time.Hour)
-	c := &Coordinator{opts: opts, store: opts.Store, log: logging.To(opts.Logger, nil)}
+	c := &Coordinator{opts: opts, store: opts.Store, log: logging.To(opts.Logger)}
 	opts.Topics.Quotas().Count[vhostquota.Producers] = c.countProducers
 	c.writes.Store(xxhash.Sum64String(opts.NewID()))
 	return c

@@ -74,9 +74,6 @@ func (c Container) path(name string) string { return filepath.Join(c.root, name)
 
 func (c Container) read(name string) *File {
 	text, err := textfile.Read(c.path(name), fileMax)
-	if decoded, err := textfile.Decode(text); err == nil { // a comment in Latin-1 does no harm
-		text = decoded
-	}
 	return &File{name, text, err}
 }
 

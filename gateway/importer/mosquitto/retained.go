@@ -198,11 +198,6 @@ func (c *retainedCopy) store(ctx context.Context, batch importapi.Retained) erro
 	if err := c.Persist(ctx, func() error { return c.Post(ctx, c.Vhost, "retained", batch, &answer) }); err != nil {
 		return err
 	}
-	if answer.Left == nil { // each warning from 0.3.0 names a skipped message
-		for _, warning := range answer.Warnings {
-			answer.Left = append(answer.Left, importapi.Left{Object: warning, Reason: "the node has not stored it"})
-		}
-	}
 	for _, left := range answer.Left {
 		c.Leave(left.Object, errors.New(left.Reason))
 	}

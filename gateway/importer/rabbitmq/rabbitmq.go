@@ -219,14 +219,6 @@ func (r *RabbitMQ) runOneWay(ctx context.Context, began time.Time) (importer.Sum
 	return r.summarize(ctx), err
 }
 
-// checkNode returns an error if the node would lose the parts of a message that only AMQP 1.0 has.
-func (r *RabbitMQ) checkNode(a importapi.Abilities) error {
-	if r.ReadBy == ReadBy091 || a.KeepsSections {
-		return nil
-	}
-	return importer.Lastingf("the node at -http is too old to import by AMQP 1.0; upgrade it, or use -read-by %s", ReadBy091)
-}
-
 // transferAll transfers all queues and streams. With Follow, it calls onDefinitions whenever it has
 // reread the definitions.
 func (r *RabbitMQ) transferAll(ctx context.Context, file definitions, k *keeper, onDefinitions definitionsFunc) error {
@@ -338,17 +330,13 @@ func (r *RabbitMQ) prepare(ctx context.Context, k *keeper) error {
 		switch {
 		case r.IsLeft(q.object()):
 		case q.isStream:
-			var state importapi.State
-			if state, err = r.openStream(ctx, q); err == nil {
-				err = r.checkNode(state.Abilities)
-			}
+			_, err = r.openStream(ctx, q)
 		case q.withheld != nil && q.left > 0 && !r.Follow:
 			r.leaveQueue(q, q.withheld)
 		default:
 			var answer importapi.Stored
 			if answer, err = r.checkQueue(ctx, q, r.DryRun); err == nil {
 				r.Total.Add(q.before)
-				err = r.checkNode(answer.Abilities)
 			}
 			if answer.Expires > 0 {
 				k.keep(r, q, time.Duration(answer.Expires)*time.Millisecond)

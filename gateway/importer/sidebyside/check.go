@@ -38,7 +38,7 @@ type Findings struct {
 func (b *Bridge) Check(ctx context.Context, name string, isNew bool) (f Findings, err error) {
 	v := &vhost{Bridge: b, name: name, sides: [2]side{{&b.Here, here, name}, {&b.There, there, name}}}
 	isNew = isNew && statusOf(v.sides[here].get(ctx, v.sides[here].path("vhosts"), nil)) == http.StatusNotFound
-	views := [2]*view{newView(importapi.Topology{HasTables: true}, time.Time{}, b.IsChosen)}
+	views := [2]*view{newView(importapi.Topology{}, time.Time{}, b.IsChosen)}
 	s := &session{vhost: v}
 	for _, w := range []where{there, here} {
 		if w == here && isNew {

@@ -46,7 +46,7 @@ func differences(views [2]*view) (all []conflict) {
 	for i, o := range views[there].objects {
 		switch mine := views[here].objects[i]; {
 		case o.binding == nil:
-		case o.binding.IsInexact || views[here].mislists(o.binding):
+		case o.binding.IsInexact:
 			all = append(all, conflict{o, hiddenReason})
 		case mine.binding != nil && differInNestedTypes(mine.binding, o.binding):
 			all = append(all, conflict{o, nestedReason})

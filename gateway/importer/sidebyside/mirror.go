@@ -78,10 +78,8 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 		agree(c)
 		s.noteCreated(c, views[c.on], p.expired[c.item])
 	})
-	isMislisted := func(c change) bool { return c.on == here && views[here].mislists(c.binding) }
-	p.twinBindings = slices.DeleteFunc(p.twinBindings, isMislisted)
 	p.bindings = slices.DeleteFunc(p.bindings, func(c change) bool { // each of these bindings is a conflict
-		return c.on == there && c.binding.IsInexact || isMislisted(c)
+		return c.on == there && c.binding.IsInexact
 	})
 	wasWritten := s.planner.written
 	s.planner.written = map[item]int{}

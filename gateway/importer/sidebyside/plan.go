@@ -79,8 +79,8 @@ func (p *planner) plan(views [2]*view, now time.Time, use func(where, string) us
 		case !p.agreed.has(c.version), p.restored[c.item]:
 			g.createQueue(c)
 		case isGone(c):
-			u, owned := use(c.on, c.queue.Name), views[here].shovelQueues
-			u.isOrphan = p.agreed.has(shovelItem(c.queue.Name)) && owned != nil && !slices.Contains(owned, c.queue.Name)
+			u := use(c.on, c.queue.Name)
+			u.isOrphan = p.agreed.has(shovelItem(c.queue.Name)) && !slices.Contains(views[here].shovelQueues, c.queue.Name)
 			g.settleQueue(c, u)
 		default:
 			p.isUndecided = true

@@ -23,14 +23,10 @@ type relayState struct {
 	declared    time.Time // when this importer last declared the relay
 	isRetired   bool      // the topic no longer needs the relay, which is drained and then deleted
 	isImporting bool      // see importapi.BoundTopic
-	isOnOldNode bool      // the node's release cannot forward to topics
 	missing     string    // why the relay lacks one of the topic's bindings
 }
 
 var relayLoss = []importapi.Loss{{What: "its relay queue at the source expired, was deleted or lost a binding, so it may have LOST messages"}}
-
-// errOldForRelays replaces an older node's own error, which advises deleting the topic.
-var errOldForRelays = errors.New("the node at -http is too old to forward messages to topics, so they wait at the source; upgrade it")
 
 func (q *queue) isRelay() bool { return q.topic != "" }
 
@@ -64,10 +60,8 @@ func (s *session) trackRelays(views [2]*view) {
 		track(name)
 	}
 	for name, q := range s.relays {
-		if q.isOnOldNode = views[here].boundTopics == nil; !q.isOnOldNode { // an older node's response must not retire a relay
-			t, isWanted := wanted[name]
-			q.isRetired, q.isImporting = !isWanted, t.IsImporting
-		}
+		t, isWanted := wanted[name]
+		q.isRetired, q.isImporting = !isWanted, t.IsImporting
 		if listed := views[there].queues[name]; listed != nil {
 			q.isQuorum, q.wasListed = listed.Type == "quorum", !q.isRetired
 			continue
@@ -85,16 +79,13 @@ func (s *session) trackRelays(views [2]*view) {
 // relayPlan lists the changes to the source's relays.
 type relayPlan struct {
 	queues, bindings, unbinds []change
-	wanted                    map[item]bool // all bindings that the relays should have; nil for an older node
+	wanted                    map[item]bool // all bindings that the relays should have
 }
 
 // planRelays plans the changes to the relays, given the exchanges that this scan creates. It does
 // not restore an exchange that was deleted at the source, because its owner may be about to declare
 // it with another type.
 func (b *Bridge) planRelays(views [2]*view, created []change) (p relayPlan) {
-	if views[here].boundTopics == nil {
-		return p
-	}
 	source, wanted := views[there], b.wantedRelays(views)
 	p.wanted = map[item]bool{}
 	isQuorum := source.needsQuorumRelays()
@@ -192,7 +183,7 @@ func (v *vhost) isTopicDeleted(ctx context.Context, relay string) bool {
 
 // relayFlow stops the pump of a retired relay once it is empty, so that it can be deleted.
 func (q *queue) relayFlow() flow {
-	if n := q.counts[there]; !n.exists || q.isOnOldNode || q.isRetired && n.ready == 0 {
+	if n := q.counts[there]; !n.exists || q.isRetired && n.ready == 0 {
 		return flow{}
 	}
 	return flow{true, there}
@@ -236,8 +227,6 @@ func (v *vhost) limitOn(q *queue) (policy string) {
 
 func (v *vhost) relayObstacle(q *queue) string {
 	switch n := q.counts[there]; {
-	case q.isOnOldNode:
-		return errOldForRelays.Error()
 	case slices.Contains(v.onlyHere, q.topic) && time.Since(v.deserted) > importapi.VerdictLife:
 		return "it captures only the messages that are published at Polylog; migrate all publishers"
 	case !q.wasListed && !q.isRetired:

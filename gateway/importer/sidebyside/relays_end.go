@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/links/amqpclient"
@@ -58,10 +57,6 @@ func (v *vhost) drainRelays(ctx context.Context) (names []string, err error) {
 	if len(names) == 0 {
 		return nil, nil
 	}
-	node, err := v.view(ctx, here)
-	if err != nil {
-		return nil, err
-	}
 	conn, err := v.consuming[there].Open(ctx, v.name)
 	if err != nil {
 		return nil, err
@@ -81,9 +76,6 @@ func (v *vhost) drainRelays(ctx context.Context) (names []string, err error) {
 	}
 	if err := cmp.Or(v.checkRelaysAvailable(source), v.checkRelaysAvailable(after)); err != nil {
 		return nil, err
-	}
-	if node.boundTopics == nil && slices.ContainsFunc(counts, func(n count) bool { return n.ready > 0 }) {
-		return nil, errOldForRelays
 	}
 	errs := make([]error, len(names))
 	logstore.InParallel(nil, changesAtOnce, len(names), func(i int) {

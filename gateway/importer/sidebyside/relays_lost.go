@@ -18,9 +18,6 @@ func isOfRelay(i item) bool { return strings.HasPrefix(string(i), relayBound) }
 
 // rememberRelayBindings records a binding from when the source lists it until its topic is unbound.
 func (a *agreed) rememberRelayBindings(source *view, p relayPlan) {
-	if p.wanted == nil {
-		return
-	}
 	for i := range a.items {
 		if isOfRelay(i) && !p.wanted[i[len(relayBound):]] {
 			a.remove(i)

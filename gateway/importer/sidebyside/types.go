@@ -225,27 +225,12 @@ func differInNestedTypes(a, b *importapi.Binding) bool {
 	return !first.HasNestedValuesOf(second)
 }
 
-// mislists reports whether a node of version 0.6.0 would list a binding's copy as a different
-// binding, which would then be mirrored to the source.
-func (v *view) mislists(b *importapi.Binding) bool {
-	if v.hasTables || b.Table == nil {
-		return false
-	}
-	table, _, _ := message.ParseTable(b.Table) // a malformed table has no fields
-	for it := table.Fields(); it.Next(); {
-		if t := it.Field().Value.Type(); t == message.TypeDecimal || t == message.TypeTimestamp {
-			return true
-		}
-	}
-	return false
-}
-
 // inexactTwins returns the exchanges to which a private queue has a binding that cannot be mirrored
 // exactly.
 func inexactTwins(views [2]*view) (exchanges []string) {
 	for _, v := range views {
 		for _, b := range v.forTwins {
-			if (b.IsInexact || views[here].mislists(b)) && !slices.Contains(exchanges, b.Source) {
+			if b.IsInexact && !slices.Contains(exchanges, b.Source) {
 				exchanges = append(exchanges, b.Source)
 			}
 		}

@@ -3,7 +3,6 @@ package sidebyside
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/polylog-broker/polylog/gateway/migration/importapi"
 	"github.com/polylog-broker/polylog/viewlayer/message"
@@ -53,21 +52,5 @@ func TestManyIntegersOfOneTypeAreFound(t *testing.T) {
 	b.SetArguments(table)
 	if got, _ := guessTypes(importapi.Binding{Arguments: b.Arguments, PropertiesKey: "~" + checksumOf(table)}); string(got.Table) != string(b.Table) {
 		t.Errorf("%s becomes %q", b.Arguments, got.Table)
-	}
-}
-
-func TestADecimalIsAConflictBesideANodeThatTellsNoTypes(t *testing.T) {
-	t.Parallel()
-	b, _ := guessTypes(importapi.Binding{
-		Source: "a", Destination: "b", DestinationType: "exchange", Arguments: []byte(`{"x-match":"any","h":2.31}`), PropertiesKey: "~yxy03Q",
-	})
-	for _, hasTables := range []bool{false, true} {
-		views := [2]*view{
-			here:  newView(importapi.Topology{HasTables: hasTables}, time.Time{}, nil),
-			there: newView(importapi.Topology{Bindings: []importapi.Binding{b}}, time.Time{}, nil),
-		}
-		if conflicts := differences(views); (len(conflicts) == 0) != hasTables {
-			t.Errorf("with tables=%t the conflicts are %v", hasTables, conflicts)
-		}
 	}
 }

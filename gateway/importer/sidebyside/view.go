@@ -95,12 +95,11 @@ type view struct {
 	// the bindings that the twins on this broker have.
 	forTwins, ofTwins map[item]*importapi.Binding
 	ofRelays          map[item]*importapi.Binding // the bindings that the relays have
-	boundTopics       []importapi.BoundTopic      // nil for the source, and for an older node
+	boundTopics       []importapi.BoundTopic      // nil for the source
 	shovelQueues      []string                    // see importapi.Topology
 	sources           map[string]bool             // the exchanges that have bindings
 	bindings          []importapi.Binding         // as listed, plus those created in this poll
 	policyExpires     bool                        // only the node reports this
-	hasTables         bool                        // see importapi.Topology
 
 	nodes      rabbitnodes.Nodes // see listing
 	placements map[string]rabbitnodes.Placement
@@ -111,7 +110,7 @@ func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) 
 		began: began, queues: make(map[string]*importapi.Queue, len(t.Queues)), classes: make(map[string]class, len(t.Queues)),
 		objects: make(map[item]object, len(t.Queues)+len(t.Bindings)), sources: map[string]bool{}, bindings: t.Bindings,
 		forTwins: map[item]*importapi.Binding{}, ofTwins: map[item]*importapi.Binding{}, policyExpires: t.PolicyExpires,
-		hasTables: t.HasTables, ofRelays: map[item]*importapi.Binding{}, boundTopics: t.BoundTopics, shovelQueues: t.ShovelQueues,
+		ofRelays: map[item]*importapi.Binding{}, boundTopics: t.BoundTopics, shovelQueues: t.ShovelQueues,
 	}
 	isTransient := map[string]bool{}
 	for i := range t.Exchanges {

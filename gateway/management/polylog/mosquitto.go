@@ -20,8 +20,8 @@ const ruleBytes, userBytes = 256, 768
 
 // readLines returns the body, once the budget has granted the memory for its parsed lines.
 func (c *call) readLines(lineBytes int) ([]byte, error) {
-	file, err := textfile.Decode(c.Body)
-	if err != nil {
+	file := c.Body
+	if err := textfile.Check(file); err != nil {
 		return nil, api.BadRequest("%v", err)
 	}
 	lines := bytes.Count(file, []byte("\n")) + bytes.Count(file, []byte("\r")) - bytes.Count(file, []byte("\r\n"))

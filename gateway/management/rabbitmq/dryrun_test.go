@@ -40,7 +40,8 @@ func TestDryRunIsHonouredInEverySpelling(t *testing.T) {
 		f.want(400, "POST polylog/imports/%2F/topic", "{"+fields+`"name":"t","source":"s","partitions":1}`, "either true or false")
 	}
 	f.want(204, "POST definitions", "\ufeff"+`{"dry_run":"yes",`+file[1:])
-	f.want(204, "POST definitions", strings.Join(strings.Split(`{"dry_run":1,`+file[1:], ""), "\x00")+"\x00") // UTF-16
+	f.want(400, "POST definitions", strings.Join(strings.Split(`{"dry_run":1,`+file[1:], ""), "\x00")+"\x00", "not in UTF-8")
+	f.want(204, "POST definitions", "\xff\xfe"+strings.Join(strings.Split(`{"dry_run":1,`+file[1:], ""), "\x00")+"\x00") // UTF-16
 	other := f
 	other.change = func(r *http.Request) { r.Header.Set("X-Dry-Run", "true") }
 	other.want(204, "POST definitions", file)

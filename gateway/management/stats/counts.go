@@ -126,7 +126,6 @@ func LatestStart(reports []Report) (millis int64) {
 // VhostReading returns the sums of a vhost's queues on all nodes, as of each node's last sample.
 func (c *Reader) VhostReading(vhost string) reading {
 	if c.Stats.Cluster.Others != nil && c.elsewhere == nil {
-		// An older node ignores Vhosts, and returns nothing for an empty list of places.
 		c.askForReadings(readingsQuestion{Vhosts: true, Places: []Place{}})
 	}
 	r := noStats()

@@ -113,8 +113,6 @@ func TestAChangeOfSchemasIsAnsweredOnceALaggingNodeChecksByIt(t *testing.T) {
 	here.Cluster.Ask = func(context.Context, string, []byte) ([]byte, error) { return nil, errors.New("silent") }
 	must(t, here.Topics.Alter(ctx, own.Latest(), []topic.Change{{Name: "retention.ms", Value: "1000"}}))
 	must(t, register(`{"type":"null"}`))
-	here.Cluster.Ask = func(context.Context, string, []byte) ([]byte, error) { return []byte("{}"), nil } // an older release
-	must(t, register(`{"type":"array"}`))
 	want := topic.Incident{Kind: topic.IncidentSchemaLate, Name: "other", Count: 1}
 	if incidents := here.Topics.TakeIncidents(); len(incidents) != 1 || incidents[0] != want {
 		t.Errorf("got %v, want %v", incidents, want)

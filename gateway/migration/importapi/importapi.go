@@ -21,8 +21,7 @@ func IsTransient(status int) bool {
 	return status >= http.StatusInternalServerError || status == http.StatusRequestTimeout || status == http.StatusTooManyRequests
 }
 
-// Abilities says which of the newer request fields a node supports. Earlier releases ignore those
-// fields. A node reports its abilities when it opens a topic or checks a queue.
+// Abilities is what the importers of 0.10.0 and 1.0.0-rc.1 require of a node.
 type Abilities struct {
 	KeepsSections bool `json:"keeps_sections,omitempty"` // see Messages.HasSections
 }
@@ -181,7 +180,7 @@ type Retained []message.MQTT
 // RetainedStored lists the skipped retained messages, both as warnings and as structured fields.
 type RetainedStored struct {
 	Warnings []string `json:"warnings"`
-	Left     []Left   `json:"left,omitempty"` // 0.3.0 has only the warnings
+	Left     []Left   `json:"left,omitempty"`
 }
 
 // RetainedObject returns the name by which both sides list a retained message that was skipped.

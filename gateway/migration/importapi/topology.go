@@ -11,17 +11,15 @@ const RelayPrefix = "polylog.to.topic."
 
 // Topology is the response of the route "topology". Its lists have the same fields as RabbitMQ's.
 type Topology struct {
-	Queues    []Queue    `json:"queues"`
-	Exchanges []Exchange `json:"exchanges"`
-	Bindings  []Binding  `json:"bindings"` // excluding the default exchange's
-	// BoundTopics is nil if the node is too old for Messages.ForTopic.
+	Queues      []Queue      `json:"queues"`
+	Exchanges   []Exchange   `json:"exchanges"`
+	Bindings    []Binding    `json:"bindings"` // excluding the default exchange's
 	BoundTopics []BoundTopic `json:"bound_topics,omitzero"`
-	// ShovelQueues are the names that the vhost's shovels use for their own queues. An older node
-	// leaves it nil.
+	// ShovelQueues are the names that the vhost's shovels use for their own queues.
 	ShovelQueues []string `json:"shovel_queues,omitzero"`
 	// PolicyExpires says that a policy of the vhost lets queues expire.
 	PolicyExpires bool `json:"policy_expires,omitempty"`
-	// HasTables means that the node reports each binding's Table, which version 0.6.0 does not.
+	// HasTables tells the importers of 0.10.0 and 1.0.0-rc.1 that each binding has its Table.
 	HasTables bool `json:"tables,omitempty"`
 	// Stamp changes whenever the bindings change. It is set only for a request with bindings_since.
 	// That response has nothing but the stamp and the bindings, and omits the bindings if the request

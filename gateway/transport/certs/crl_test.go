@@ -139,12 +139,12 @@ func TestRevocationFilesAreReadWhollyOrRefused(t *testing.T) {
 	list := listOf(selfSigned(t, 1), 1)
 	block, _ := pem.Decode([]byte(list))
 	for part, isList := range map[string]bool{
-		must(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(list)): true,
-		must(unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM).NewEncoder().String(list)): true,
+		must(unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(list)): false,
+		must(unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM).NewEncoder().String(list)): false,
 
 		"\uFEFF# Zürich\n" + list:                 true,
 		strings.TrimSpace(list):                   true,
-		strings.ReplaceAll(list, "\n", "\r"):      true,
+		strings.ReplaceAll(list, "\n", "\r"):      false,
 		strings.ReplaceAll(list, "\n", " \r\n\t"): true,
 
 		string(block.Bytes) + "\n": false,

@@ -7,22 +7,16 @@ import (
 	"encoding/pem"
 	"errors"
 	"strings"
+
+	"github.com/polylog-broker/polylog/internal/textfile"
 )
 
 var (
 	errNotPEM  = errors.New("is not in PEM or DER format; convert PKCS #7, PKCS #12 and Java key stores first")
 	errDamaged = errors.New("has a PEM block that is damaged or cut off")
-	errBinary  = errors.New("has binary data outside its PEM blocks; convert each part to PEM before you concatenate them")
+	errBinary  = errors.New("has binary data outside its PEM blocks; convert each part to PEM in UTF-8 before you concatenate them")
 )
 
-// toASCII undoes the encoding changes that editors and shells make to PEM files. Each part of a
-// concatenated file can have its own encoding and byte order mark. PEM is ASCII, so UTF-16 only
-// adds zero bytes.
-var toASCII = strings.NewReplacer(
-	"\x00", "", "\uFEFF", "", "\xff\xfe", "", "\xfe\xff", "", "\x1a", "", "\u200B", "", "\u00A0", " ", "\r", "\n")
-
-// nameInDER is the DER prefix of an X.500 attribute type, which occurs in the names of certificates
-// and CRLs.
 const nameInDER = "\x06\x03\x55\x04"
 
 // Decode returns all blocks of a PEM or DER file, and the lines outside them. Unlike pem.Decode, it
@@ -31,17 +25,17 @@ func Decode(raw []byte) (blocks []*pem.Block, outside []string, _ error) {
 	if blocks := decodeDER(raw); blocks != nil {
 		return blocks, nil, nil
 	}
-	text := toASCII.Replace(string(raw))
+	text := string(textfile.ToUTF8(raw))
 	if !strings.Contains(text, "-----BEGIN ") {
 		return nil, nil, errNotPEM
 	}
-	if strings.Contains(text, nameInDER) {
+	if strings.Contains(text, nameInDER) || strings.Contains(text, "\x00") { // a part in DER or UTF-16
 		return nil, nil, errBinary
 	}
 	text = strings.ReplaceAll(text, "----------BEGIN ", "-----\n-----BEGIN ") // a concatenated part lacked its final newline
 	var open []byte
 	for line := range strings.Lines(text) {
-		line = strings.TrimSpace(line)
+		line = strings.TrimSpace(strings.TrimPrefix(line, "\uFEFF")) // each concatenated part may have a mark
 		switch begins, ends := strings.HasPrefix(line, "-----BEGIN "), strings.HasPrefix(line, "-----END "); {
 		case line == "":
 		case begins && open == nil:

@@ -48,7 +48,7 @@ func (c *Call) readBody(w http.ResponseWriter) (release func(), err error) {
 	} else if err != nil {
 		return release, BadRequest("reading the body: %v", err)
 	}
-	c.Body = all.Bytes()
+	c.Body = textfile.ToUTF8(all.Bytes()) // once, so that all checks and the parser see the same bytes
 	return release, nil
 }
 
@@ -76,7 +76,7 @@ func ParseFields(text []byte) (*Fields, error) {
 
 // ParseObject is like ParseFields, for a caller that chooses the type of the values.
 func ParseObject[V any](text []byte) (values map[string]V, err error) {
-	if text, err = textfile.Decode(text); err != nil {
+	if err := textfile.Check(text); err != nil {
 		return nil, BadRequest("%v", err)
 	}
 	d := json.NewDecoder(bytes.NewReader(text))

@@ -94,7 +94,7 @@ type Broker struct {
 }
 
 func NewBroker(o Options) *Broker {
-	return &Broker{Options: o, Table: o.Logins.Table(), Store: o.Topics.Store(), Log: logging.To(o.Logger, nil), bulky: make(chan struct{}, 1)}
+	return &Broker{Options: o, Table: o.Logins.Table(), Store: o.Topics.Store(), Log: logging.To(o.Logger), bulky: make(chan struct{}, 1)}
 }
 
 // CountedSince returns when this node's counts of a topic began, in Unix ms.

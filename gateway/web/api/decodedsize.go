@@ -2,7 +2,6 @@ package api
 
 import (
 	"github.com/polylog-broker/polylog/gateway/web/httpcall"
-	"github.com/polylog-broker/polylog/internal/textfile"
 )
 
 // These constants estimate the memory of decoded JSON values, excluding their text.
@@ -16,9 +15,6 @@ const (
 
 // decodedSize estimates how much memory a JSON text takes once decoded, without decoding it.
 func decodedSize(text []byte) (size int) {
-	if plain, err := textfile.Decode(text); err == nil {
-		text = plain
-	}
 	var open []byte // the brackets that are not closed yet
 	var last byte   // the last byte outside strings that was not white space
 	isElement := false

@@ -106,7 +106,7 @@ func (d *dryRun) searchForm(r *http.Request, body []byte) bool {
 	return isForm && err == nil
 }
 
-// EachPart visits the parts of a body that is a multipart form.
+// EachPart visits the parts of a body that is a multipart form, converted to UTF-8.
 func EachPart(r *http.Request, body []byte, visit func(name string, value []byte)) error {
 	form, err := (&http.Request{Header: r.Header, Body: io.NopCloser(bytes.NewReader(body))}).MultipartReader()
 	for err == nil {
@@ -116,7 +116,7 @@ func EachPart(r *http.Request, body []byte, visit func(name string, value []byte
 		} else if err == nil {
 			var value []byte
 			value, err = io.ReadAll(part)
-			visit(part.FormName(), value)
+			visit(part.FormName(), textfile.ToUTF8(value))
 		}
 	}
 	return err
@@ -128,11 +128,6 @@ var dryRunWord = regexp.MustCompile(`(?i)\bdry(?:[^a-z]{0,3}run)?\b`)
 // searchText checks the top-level fields of a JSON body. A body that is neither data nor a single
 // JSON object is ambiguous, so it must not mention a dry run at all.
 func (d *dryRun) searchText(text []byte, isData bool) {
-	if len(text) > 1 && (text[0] != '{' && text[0] != '[' || text[1] == 0) { // JSON may be followed by binary data
-		if plain, err := textfile.Decode(text); err == nil {
-			text = plain
-		}
-	}
 	text = bytes.TrimSpace(text)
 	d.searchJSON(text)
 	if !isData && !(bytes.HasPrefix(text, []byte("{")) && json.Valid(text)) {

@@ -51,9 +51,8 @@ type Options struct {
 	Backup http.HandlerFunc
 	// SingleSignOn returns the web UI's identity provider settings. It may be nil.
 	SingleSignOn func() webui.SingleSignOn
-	// Logger receives the log lines. If it is nil, Logf receives those of all levels. Both may be nil.
+	// Logger receives the log lines. It may be nil.
 	Logger *slog.Logger
-	Logf   func(format string, args ...any)
 }
 
 // Server answers HTTP requests on its listeners.
@@ -113,7 +112,7 @@ func StartOnly(ln net.Listener, handler http.Handler, o Options) *Server {
 }
 
 func start(ln net.Listener, handler http.Handler, o Options) *Server {
-	s := &Server{log: logging.To(o.Logger, o.Logf)}
+	s := &Server{log: logging.To(o.Logger)}
 	conns := newConnections(o.Connections)
 	s.http = http.Server{
 		Handler: conns.serve(withClientAddress(handler)), ConnContext: conns.open, ConnState: conns.changed,

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 func TestHealthAndReadinessSayWhyNot(t *testing.T) {
@@ -33,7 +35,7 @@ func TestHealthAndReadinessSayWhyNot(t *testing.T) {
 			}
 			return nil
 		},
-		Logf: t.Logf,
+		Logger: seed.Logger(t.Logf),
 	})
 	get := func(path string, code int, text string) {
 		t.Helper()
@@ -71,7 +73,7 @@ func TestProfilesAreServedWhenAsked(t *testing.T) {
 		t.Fatal(err)
 	}
 	ok := func() error { return nil }
-	s := Start(ln, Options{Metrics: http.NotFoundHandler(), Health: ok, Ready: ok, Pprof: true, Logf: t.Logf})
+	s := Start(ln, Options{Metrics: http.NotFoundHandler(), Health: ok, Ready: ok, Pprof: true, Logger: seed.Logger(t.Logf)})
 	defer s.Close(t.Context())
 	r, err := http.Get("http://" + ln.Addr().String() + "/debug/pprof/goroutine?debug=1")
 	if err != nil {
