@@ -245,6 +245,17 @@ func TestMessagesWithoutAnAnswerAreDiverted(t *testing.T) {
 	}
 }
 
+func TestAnAcknowledgedCopyIsDivertedEvenIfTheQueueRefuses(t *testing.T) {
+	b := launchStrict(t, amqp091.Table{})
+	b.manage("PUT", "policies/%2F/trial", `{"pattern":"^strict$","definition":{"schema-invalid":"refuse"}}`)
+	b.must(b.channel().QueueBind("strict", "devices.*", "amq.topic", false, nil))
+	device, _ := b.mqtt5(&paho.Connect{}, nil)
+	_, err := device.Publish(t.Context(), &paho.Publish{Topic: "devices/1", QoS: 2, Payload: []byte(misfit("copy"))})
+	b.must(err)
+	b.wantBodies("strict-invalid", misfit("copy"))
+	b.wantBodies("strict")
+}
+
 func TestARefusedSettledMessageEndsItsLink(t *testing.T) {
 	b := launchStrict(t, amqp091.Table{})
 	b.manage("PUT", "policies/%2F/trial", `{"pattern":"^strict$","definition":{"schema-invalid":"refuse"}}`)

@@ -32,6 +32,9 @@ type Gathering struct {
 	// Diverts means that the protocol cannot report a rejection to the publisher. Messages that fail
 	// schema validation are then diverted, unless the topic sets schema.invalid (schema.go).
 	Diverts bool
+	// AlwaysDiverts means that the publisher gets an acknowledgement in any case, so even
+	// schema.invalid=refuse diverts the message.
+	AlwaysDiverts bool
 	// Keeps means that the publisher will not resend the message being added, so the broker must keep
 	// it if a queue rejects it. Holds implies Keeps. See keeping.go.
 	Keeps bool

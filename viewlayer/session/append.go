@@ -212,7 +212,7 @@ func (a *appender) add(in *Incoming, bound bool) (err error) {
 // addRecords adds a message to its log topic (a.home) in its stored form, and a.route's copy to the
 // other topics. If there is no stored form, a.home gets the copy too.
 func (a *appender) addRecords(in *Incoming, m, stored *message.MQTT, others []*topic.Topic) (err error) {
-	a.records.Diverts, a.records.Keeps = in.Mute, false
+	a.records.Diverts, a.records.Keeps, a.records.AlwaysDiverts = in.Mute, false, false
 	if stored != nil {
 		err = a.records.AddMQTT(a.home, publish.ShardOfMQTT(a.home, stored), stored, a.now)
 	} else {
@@ -228,6 +228,7 @@ func (a *appender) addRecords(in *Incoming, m, stored *message.MQTT, others []*t
 	}
 	a.copies += len(others)
 	a.records.Diverts, a.records.Keeps = !in.learnsOfMiss(), !in.learnsOfMiss() && m.QoS > 0
+	a.records.AlwaysDiverts = a.records.Keeps
 	return a.records.Add(others, &a.route.Message, a.now)
 }
 
