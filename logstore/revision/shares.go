@@ -4,4 +4,8 @@ package revision
 const (
 	CheckedShareSettings = 12 // a group's settings record that they must not be ignored for a queue
 	ShownProperties      = 12 // a record has the properties timestamp and user-id as headers too
+	SubscriptionTimes    = 12 // a consumer group records since when it has subscribed to a topic
 )
+
+// DeletedSchemas is the revision from which a key keeps the ID of a permanently deleted schema.
+const DeletedSchemas = 12

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/prefix"
 )
 
@@ -91,6 +92,9 @@ func (c *change) removeSchema(id int) error {
 		return err
 	}
 	c.remove(c.schemaKey(id))
+	if c.r.Store.AllHaveRevision(revision.DeletedSchemas) && c.r.Store.Count(c.deletedPrefix()) < deletedMax {
+		c.ops = append(c.ops, logstore.Put(c.deletedPrefix()+number(id), s.digest))
+	}
 	c.remove(c.guidKey(s.GUID))
 	c.remove(c.digestPrefix(s.digest) + number(id))
 	for _, r := range s.References {

@@ -18,6 +18,7 @@
 //	i/<id>                    the schema: its details as JSON, a line feed, and its text
 //	g/<GUID>                  the id
 //	h/<digest><id>            the digest that equal schemas share
+//	x/<id>                    the digest of a permanently deleted schema
 //	v/<subject><version>      the id, and whether the version is deleted
 //	u/<id><subject><version>  a version that names the schema
 //	r/<subject><version><id>  a schema that refers to the version

@@ -99,6 +99,12 @@ func (c *change) importVersion(subject string, s *Schema, parsed format.Schema, 
 	if stored, err := c.Schema(s.ID); err == nil && !slices.Equal(stored.digest, s.digest) {
 		return Version{}, Refuse(NotPermitted, "the id %d belongs to another schema here", s.ID)
 	}
+	// IMPORT mode is how the users of other registries replace schemas, so it may reuse an ID.
+	_, exists := c.r.Store.Get(c.schemaKey(s.ID))
+	if former, _ := c.r.Store.Get(c.deletedPrefix() + number(s.ID)); former != nil && !exists && !slices.Equal(former, s.digest) && c.Mode(subject) != Import {
+		return Version{}, Refuse(NotPermitted, "the id %d belonged to another schema here, with which records may have been written; "+
+			"if there are none, set the registry's mode to IMPORT first", s.ID)
+	}
 	if stored, err := c.ByGUID(s.GUID); err == nil && !slices.Equal(stored.digest, s.digest) {
 		return Version{}, Refuse(NotPermitted, "the GUID %s belongs to another schema here", s.GUID)
 	}

@@ -31,6 +31,7 @@ func (v Vhost) headKey() string                   { return v.prefix + "n" }
 func (v Vhost) schemaKey(id int) string           { return v.prefix + "i/" + number(id) }
 func (v Vhost) guidKey(guid string) string        { return v.prefix + "g/" + guid }
 func (v Vhost) digestPrefix(digest []byte) string { return v.prefix + "h/" + string(digest) }
+func (v Vhost) deletedPrefix() string             { return v.prefix + "x/" }
 func (v Vhost) versionsPrefix() string            { return v.prefix + "v/" }
 func (v Vhost) subjectPrefix(s string) string     { return v.prefix + "v/" + s + "\x00" }
 func (v Vhost) usesPrefix(id int) string          { return v.prefix + "u/" + number(id) }

@@ -24,6 +24,8 @@ const (
 	// Every node holds the registry in memory. keysMax and bytesMax bound that of one vhost.
 	keysMax, bytesMax = 500_000, 128 << 20
 	versionsMax       = 10_000 // per subject, because one transaction deletes a subject
+	// deletedMax bounds the remembered IDs of deleted schemas, which count towards keysMax.
+	deletedMax = keysMax / 10
 )
 
 // change is a transaction on the registry of a vhost.
