@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -86,16 +85,21 @@ func TestTheLockFollowsTheConsumerTimeout(t *testing.T) {
 	})
 }
 
-func TestAnIdleConnectionOfAFormerMemberReleasesItsRecords(t *testing.T) {
+func TestAFormerMemberLosesItsRecordsAfterAGrace(t *testing.T) {
 	withShares(t, nil, func(t *testing.T, b *broker) {
 		jobs := b.declare("jobs")
-		frozen := b.dial().sharer("jobs", jobs)
-		frozen.mustProduce(jobs, "a")
-		frozen.gets(1, "a1")
-		frozen.beat(group.LeaveEpoch)
-		b.sweep(15 * time.Minute)
-		synctest.Wait()
-		b.dial().sharer("jobs", jobs).gets(1, "a2")
+		frozen, other := b.dial().sharer("jobs", jobs), b.dial().sharer("jobs", jobs)
+		frozen.mustProduce(jobs, "a", "b", "c")
+		frozen.gets(2, "a1 b1")
+		other.gets(1, "c1")
+		frozen.beat(group.LeaveEpoch) // as the session timeout does
+		b.sweep(time.Second)
+		frozen.acks(codeNone, 0, 0, accept)
+		for range 4 {
+			b.sweep(time.Second)
+		}
+		other.gets(9, "b2")
+		other.acks(codeNone, 1, 2, accept)
 	})
 }
 

@@ -119,7 +119,9 @@ func (all *shareSessions) open(c *connection, key shareKey) (*shareSession, erro
 		all.forget(s)
 	} else {
 		name := fmt.Sprintf("kafka %s, member %s of share group %.200s", c.remote, key.member, key.group)
-		s = &shareSession{ShareSession: c.server.opts.Queues.OpenShareSession(key.group, name), key: key}
+		groups, namespace := c.server.opts.Groups, c.namespace
+		isMember := func() bool { return groups.HasMember(namespace, key.group, key.member) }
+		s = &shareSession{ShareSession: c.server.opts.Queues.OpenShareSession(key.group, name, isMember), key: key}
 	}
 	if all.byKey == nil {
 		all.byKey, all.counts = map[shareKey]*shareSession{}, map[*connection]int{}
@@ -137,7 +139,7 @@ func (all *shareSessions) open(c *connection, key shareKey) (*shareSession, erro
 	return s, nil
 }
 
-// isWorking reports whether a live member holds records that it has acquired on this connection.
+// isWorking reports whether a member holds records that it has acquired on this connection.
 // Closing the connection as idle would release them in the middle of a long job.
 func (c *connection) isWorking() bool {
 	var own []*shareSession
@@ -151,9 +153,7 @@ func (c *connection) isWorking() bool {
 		}
 	}
 	all.mu.Unlock()
-	return slices.ContainsFunc(own, func(s *shareSession) bool {
-		return s.HasLocks() && c.server.opts.Groups.HasMember(c.namespace, s.key.group, s.key.member)
-	})
+	return slices.ContainsFunc(own, (*shareSession).HasLocks)
 }
 
 func (all *shareSessions) forget(s *shareSession) {

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"maps"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/internal/stored"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -112,9 +114,9 @@ func (c *Coordinator) addShareStarts(namespace string, all []Summary) (err error
 
 // HasMember reports whether a group has a member with this ID.
 func (c *Coordinator) HasMember(namespace, group, id string) (found bool) {
-	c.opts.Store.Scan(groupName{namespace, group}.key(memberPrefix), func(key string, value []byte) bool {
-		m, err := decodeMember(key, value)
-		found = err == nil && m.id == id
+	encoded := stored.AppendText(nil, id) // it follows the version; decoding would be slow in a large group
+	c.opts.Store.Scan(groupName{namespace, group}.key(memberPrefix), func(_ string, value []byte) bool {
+		found = len(value) > 0 && bytes.HasPrefix(value[1:], encoded)
 		return !found
 	})
 	return found

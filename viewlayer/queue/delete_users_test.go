@@ -250,7 +250,7 @@ func TestAQueueThatWasSetToKeepItsRecordsOutlivesARestart(t *testing.T) {
 func TestAQueueThatItsShareGroupHasReadOutlivesARestart(t *testing.T) {
 	t.Parallel()
 	s := newStand(t)
-	member := s.v.OpenShareSession("q", "member")
+	member := s.v.OpenShareSession("q", "member", nil)
 	for _, name := range []string{"q", "other"} {
 		_, err := s.v.Declare(t.Context(), Declaration{Namespace: "/", Name: name})
 		s.check(err)

@@ -298,7 +298,7 @@ func (r *racer) groupSteps() racetest.Steps {
 			return racetest.Or(offsets, err)
 		}),
 		"share": r.on(func(q *Queue, words []string) any {
-			return racetest.ErrorOf(r.v.OpenShareSession("q", "member").queueOf(r.ctx, q.t, func(t *topic.Topic) ([]int64, logstore.Condition, error) {
+			return racetest.ErrorOf(r.v.OpenShareSession("q", "member", nil).queueOf(r.ctx, q.t, func(t *topic.Topic) ([]int64, logstore.Condition, error) {
 				return slices.Repeat([]int64{offsetIn(words)}, len(t.Shards)), logstore.KeyAbsent("none"), nil
 			}))
 		}),

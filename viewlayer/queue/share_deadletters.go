@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -156,6 +157,10 @@ func (p *deadLetterWriter) addShareDeadLetter(ctx context.Context, q *Queue, f *
 		case !strings.HasPrefix(name, deadLetterHeaderPrefix):
 			headers = append(headers, it.Header())
 		}
+	}
+	isPriority := func(h record.RecordHeader) bool { return string(h.Key) == message.HeaderPriority }
+	if n := message.PriorityOf(rec); n != message.NoPriority && !slices.ContainsFunc(headers, isPriority) { // it was in ReservedHeader
+		headers = append(headers, record.RecordHeader{Key: []byte(message.HeaderPriority), Value: strconv.AppendInt(nil, int64(n), 10)})
 	}
 	if p.deadLetters.Len() > 0 && p.deadLetters.Bytes()+size > moveBytes {
 		return errTxnFull

@@ -49,7 +49,7 @@ func TestRequeuesAtTheTailLeaveAShareGroupItsDeliveries(t *testing.T) {
 	s.declare("q", "x-requeue", "tail", "x-ack-policy", "until-read")
 	s.publish("q", "a")
 	s.requeueAtTail(9)
-	tp, member := s.find("q").Topic(), s.v.OpenShareSession("audit", "member")
+	tp, member := s.find("q").Topic(), s.v.OpenShareSession("audit", "member", nil)
 	defer member.Close(ctx, ChannelClosed)
 	start := func(*topic.Topic) ([]int64, logstore.Condition, error) { return []int64{0}, tp.Exists(), nil }
 	s.check(member.Subscribe(ctx, map[topic.ID]ShareTopic{tp.ID: {tp, map[int32]bool{0: true}}}, start)[tp.ID])

@@ -208,7 +208,7 @@ func TestAShareFetchLeavesAColdPartitionOut(t *testing.T) {
 		s.produce("t", 0, "cold")
 		s.offload("t", 0)
 		s.produce("t", 1, "local")
-		member := s.v.OpenShareSession("g", "member")
+		member := s.v.OpenShareSession("g", "member", nil)
 		defer member.Close(ctx, ChannelClosed)
 		failed := member.Subscribe(ctx, map[topic.ID]ShareTopic{tp.ID: {tp, map[int32]bool{0: true, 1: true}}},
 			func(*topic.Topic) ([]int64, logstore.Condition, error) { return []int64{0, 0}, tp.Exists(), nil })
