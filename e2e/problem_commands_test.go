@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -56,7 +57,7 @@ func TestEachCommandOfAProblemRuns(t *testing.T) {
 }
 
 // A service has replaced its AMQP worker with a consumer group, without a move. The worker stopped
-// in the middle of a burst, and the group has committed in only one of its topics.
+// in the middle of a burst, and the group has started at the end, and committed in only one topic.
 func TestTheAdviceForAnOmittedMoveHandlesEachMessageOnce(t *testing.T) {
 	t.Parallel()
 	sim.OrSoak(t)
@@ -74,8 +75,15 @@ func TestTheAdviceForAnOmittedMoveHandlesEachMessageOnce(t *testing.T) {
 	for range 2 {
 		must(t, client.Get(t, ch, "billing").Ack(false))
 	}
-	publish("order.paid", "group's")
-	member := joinBilling(t, b, "order.paid", "group's")
+	must(t, ch.Publish("", "billing", false, false, amqp.Publishing{Body: []byte("direct")}))
+	publish("order.paid", "before the start")
+	member := client.Kafka(t, b, kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("order.paid"), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
+	time.Sleep(10 * time.Second)
+	client.Produce(t, client.Kafka(t, b), client.Record("order.paid", 0, "produced"))
+	publish("order.paid", "published")
+	for got := 0; got < 2; {
+		got += member.PollFetches(t.Context()).NumRecords()
+	}
 	must(t, member.CommitUncommittedOffsets(t.Context()))
 	admin.AwaitAPI(t, b, "overview", `\"billing\" in vhost \"/\" has no consumer, while the group \"billing\" reads`)
 	status, _ := runWithInput(t, "", "status", "-json", "-http", b.HTTP)
@@ -100,6 +108,11 @@ func TestTheAdviceForAnOmittedMoveHandlesEachMessageOnce(t *testing.T) {
 	}
 	if slices.Sort(got); fmt.Sprint(got) != "[afterwards waiting while stopped]" {
 		t.Errorf("the group gets %q", got)
+	}
+	for _, want := range []string{"direct", "before the start"} {
+		if d := client.Get(t, ch, "billing"); string(d.Body) != want {
+			t.Errorf("the queue has %q, want %q", d.Body, want)
+		}
 	}
 	client.ExpectEmpty(t, ch, "billing")
 }

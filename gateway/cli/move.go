@@ -20,7 +20,7 @@ func moveCommand() Command {
 			"topics":       "the comma-separated event `TOPICS` that the group reads instead of the queue, or auto for its paired topics",
 			"keep-offsets": "with -topics: keep the committed offsets of a group that already reads the topics",
 			"unrouted":     "`ACTION` for unread records that the queue's bindings do not match: skip or copy",
-			"unread":       "with -topics: `ACTION` for records that the group has not read before the cutover: keep, skip, or queued (keep those that wait in the queue)",
+			"unread":       "with -topics: `ACTION` for records that the group has not read before the cutover: keep, skip, or queued (keep those that wait in the queue, which drops its copies)",
 			"force":        "move the queue even if a link uses it, or if readers or workers would lose messages",
 			"dry-run":      "show the result without changing anything",
 		},

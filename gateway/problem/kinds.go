@@ -221,8 +221,8 @@ var kinds = []Kind{
 	{
 		Name: "unmoved", Acceptable: true, Manual: "reference/cutover.md#add-topics-or-move-several-queues",
 		Says: "The queue {name} in vhost {vhost} has no consumer, while the group {detail}.",
-		Step: "If the group replaces the queue, let an AMQP consumer handle only the messages that the group cannot get: those from before its first start, and those sent directly to the queue. " +
-			"Then stop the group, run 'polylog move QUEUE -to-group GROUP -topics auto -unread queued', and drop the copies with 'polylog queue purge QUEUE'.",
+		Step: "If the group replaces the queue, stop the group, and run 'polylog move QUEUE -to-group GROUP -topics auto -unread queued'. " +
+			"The queue then keeps only the messages that the group cannot get.",
 	},
 	{
 		Name: "schema-ignored", Acceptable: true, Manual: "reference/schemas.md#limits",

@@ -34,7 +34,7 @@ type Cutover struct {
 	// the cutover. Without either, a cutover fails if the queue may not have had those records.
 	KeepUnread, SkipUnread bool
 	// QueuedUnread keeps the group's offsets. Where it has none, it gets only the records that still
-	// wait in the queue.
+	// wait in the queue. The queue drops the messages that the group has got or will get.
 	QueuedUnread bool
 	// With lists more queues to cut over or roll back atomically with this one.
 	With []*Queue
@@ -116,7 +116,7 @@ func (q *Queue) CutOver(ctx context.Context, request Cutover) (Moved, error) {
 	c := cutoverRun{Cutover: request, q: q, verified: map[logstore.Shard]int64{}}
 	reason, err := q.retryMove(ctx, c.Move, func() error {
 		if !c.isCut {
-			if err := c.cut(ctx); err != nil || c.DryRun || c.KeepOffsets || !c.reliesOnBacklog() {
+			if err := c.cut(ctx); err != nil || c.DryRun || c.KeepOffsets || c.QueuedUnread || !c.reliesOnBacklog() {
 				return err
 			}
 			c.isCut = true
@@ -124,6 +124,8 @@ func (q *Queue) CutOver(ctx context.Context, request Cutover) (Moved, error) {
 		return c.checkDrained(ctx)
 	})
 	switch {
+	case reason == nil && err == nil && c.QueuedUnread && !c.DryRun:
+		err = c.dropCopies(ctx)
 	case reason != nil && c.isCut:
 		err = q.refuseMove(fmt.Sprintf("is cut over, but after %v %v; keep its consumers running, and repeat the command", c.Timeout, reason))
 	case reason != nil:
@@ -281,6 +283,8 @@ func (c *cutoverRun) checkQueue(ctx context.Context, q *Queue, t *topic.Topic, t
 		return q.refuseMove("cannot be cut over while it is paused")
 	case c.KeepOffsets && (backlog > 0 || q.v.router.IsBound(t)):
 		return q.refuseMove("must be empty and unbound for -keep-offsets, or both sides would get some messages")
+	case backlog > 0 && c.QueuedUnread:
+		c.done.Warnings = append(c.done.Warnings, fmt.Sprintf("of its %d messages, queue %q drops those that the group has got or will get", backlog, t.Name))
 	case backlog > 0 && !c.reliesOnBacklog():
 		c.done.Warnings = append(c.done.Warnings, fmt.Sprintf("queue %q has %d messages, which the group may get too, because it keeps its offsets; "+
 			"check them with polylog queue peek, and purge the duplicates", t.Name, backlog))

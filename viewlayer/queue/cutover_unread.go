@@ -73,7 +73,7 @@ func (c *cutoverRun) chooseStarts(txn *logstore.Txn) error {
 // reliesOnBacklog reports whether the group may skip messages that still wait in the queues.
 func (c *cutoverRun) reliesOnBacklog() bool {
 	return len(c.added) == 0 || slices.ContainsFunc(c.added, func(t *topic.Topic) bool {
-		return !slices.Contains([]groupStart{startAtCommitted, startUntouched, startQueued}, c.starts[t.ID])
+		return !slices.Contains([]groupStart{startAtCommitted, startUntouched}, c.starts[t.ID])
 	})
 }
 
