@@ -32,6 +32,28 @@ func (p *planner) deadLetterQueues() map[string]bool {
 	return found
 }
 
+// exchangesWithoutProducers returns the dead-letter exchanges to which only the broker publishes,
+// also after the switch, because the queues that use them get share groups or stay.
+func (p *planner) exchangesWithoutProducers() map[string]bool {
+	all, letters := map[string]bool{}, p.deadLetterQueues()
+	for name := range p.deadLetters {
+		x := p.Exchanges[name]
+		all[name] = x != nil && x.TopicPer == "" && !x.Linked && !p.fed[name] && p.routed[name] == nil && p.from[name] != nil &&
+			!slices.ContainsFunc(p.from[name], func(b *exchange.Binding) bool {
+				return b.ToExchange || !letters[b.Destination] && (p.Queues[b.Destination] == nil || !p.isDelay(p.Queues[b.Destination]))
+			})
+	}
+	for name, q := range p.Queues {
+		if x, _ := q.deadLetterExchange(); p.whyStays(name) == "" && (q.Group != "" || q.needsOrder() || q.NameIsTaken) {
+			delete(all, x)
+		}
+	}
+	for _, from := range p.Publishers {
+		delete(all, from.Exchange)
+	}
+	return all
+}
+
 // findArrivals returns the arrivals of the default exchange and of each dead-letter exchange.
 func (p *planner) findArrivals() map[string]*arrivals {
 	at := map[string]*arrivals{"": {fixed: map[string]bool{}}}

@@ -102,7 +102,9 @@ func TestPlansOfFiles(t *testing.T) {
 
 		"dead letters":              {rejects, "failed is a dead-letter queue", "work is a dead|delete failed"},
 		"share group first":         {rejects, "Queue work: share group work reads work\n  switch:   replace the workers one at a time; release to retry, reject to dead-letter\n|keeps:    dead-letters, parallelism\n  or, as a|Java client 4.2", "queue delete"},
-		"grants of the alternative": {rejects + "user ann ^$ ^work$", "allow-read ann job\n    switch:   polylog permission allow-write ann dlx\n    switch:   polylog move work", "\n  polylog permission"},
+		"grants of the alternative": {rejects + "user ann ^$ ^work$", "allow-read ann job\n    switch:   polylog permission allow-write ann to.dlx\n    switch:   polylog move work", "\n  polylog permission"},
+		"topic of the alternative":  {rejects + "user ann ^dlx$ ^work$", "reads job:\n    switch:   polylog topic create to.dlx|produce it to topic to.dlx", "pair dlx|dlx, any|\n  polylog permission"},
+		"topic of a consumer group": {rejects + `queue one {"x-dead-letter-exchange":"dlx","x-single-active-consumer":true}`, "\n  polylog exchange pair dlx", "to.dlx"},
 		"dead letters by name":      {`queue work {"x-dead-letter-exchange":"","x-dead-letter-routing-key":"failed"}` + "\nqueue failed\nuser ann ^$ ^work$", "produce it to topic failed|allow-write ann failed\n", ""},
 		"expiring delay queues": {`queue wait {"x-dead-letter-exchange":"","x-message-ttl":1000,"x-expires":9000}` + "\nbind retry wait wait\n" +
 			`queue later {"x-dead-letter-exchange":"","x-message-ttl":1000,"x-expires":9000}` + "\n" +

@@ -158,7 +158,8 @@ func (p *planner) planGrants() {
 	if p.users == nil {
 		return
 	}
-	exchanges, seen, unsure := indexNames(sorted(p.targets)), map[[2]string]bool{}, map[string][]string{}
+	produced := slices.DeleteFunc(sorted(p.targets), func(x string) bool { return p.forGroups[x] != nil })
+	exchanges, seen, unsure := indexNames(produced), map[[2]string]bool{}, map[string][]string{}
 	for _, from := range p.out.Publishers {
 		seen[[2]string{from.User, from.Topic}] = true
 	}

@@ -80,6 +80,10 @@ type planner struct {
 	deadLetters map[string]bool                // dead-letter exchanges
 	byName      keySet                         // the keys of dead letters to the default exchange
 
+	// forGroups has the commands that create a dead-letter exchange's topic, if only the alternatives
+	// to share groups need one.
+	forGroups map[string][]Command
+
 	created  map[string]bool     // the topics that the plan creates
 	paired   map[string][]string // existing and planned topics, by exchange
 	pairs    int                 // total number of paired topics
@@ -131,7 +135,7 @@ func ForQueue(vhosts []*Topology, queue string) Plan {
 func newPlanner(t *Topology, work *budget) *planner {
 	p := &planner{
 		Topology: t, budget: work, holds: map[string]address{}, targets: map[string][]target{}, texts: map[string]string{},
-		subjects: map[*string]subject{},
+		subjects: map[*string]subject{}, forGroups: map[string][]Command{},
 		out: Vhost{
 			Name: t.Vhost, Login: "USER", Notes: slices.Clone(t.Notes),
 			Setup: []Command{}, Queues: []Service{}, Producers: []Producer{}, Finish: []Command{},

@@ -122,8 +122,9 @@ func (p *planner) planSwitch(s *Service, q *Queue, moved []string, ordered map[s
 		planGrants()
 		return
 	}
-	// Only the alternative needs these grants, and the share group needs the queue.
-	s.Share, s.Switch = p.shareCommands(s, q), append(p.grantsOf(planGrants), s.Switch...)
+	// Only the alternative needs this topic and these grants, and the share group needs the queue.
+	x, _ := q.deadLetterExchange()
+	s.Share, s.Switch = p.shareCommands(s, q), slices.Concat(p.forGroups[x], p.grantsOf(planGrants), s.Switch)
 	p.replaced[s.Name] = false
 }
 
@@ -219,6 +220,10 @@ func (p *planner) retryAdvice(q *Queue) string {
 		return retry + "to topic " + topic.KafkaName(key)
 	case target == nil || target.Internal:
 		return ""
+	case p.forGroups[x] != nil && hasKey:
+		return fmt.Sprintf(retry+"to topic %s with the record key %s", topic.KafkaName(p.targets[x][0].topic), Quote(key))
+	case p.forGroups[x] != nil:
+		return fmt.Sprintf(retry+"to topic %s with its routing key as the record key", topic.KafkaName(p.targets[x][0].topic))
 	case hasKey:
 		return fmt.Sprintf(retry+"as listed for exchange %s and key %s", Quote(x), Quote(key))
 	}

@@ -22,12 +22,16 @@ const entryRetention = "retention.ms=3600000"
 // planSetup gives the publishers of each exchange their topics.
 func (p *planner) planSetup() {
 	var first, last []*Exchange // a dead-letter exchange often repeats the keys of a more useful one
+	var unused []*Exchange
+	isUnused := p.exchangesWithoutProducers()
 	for _, name := range sorted(p.Exchanges) {
 		switch x := p.Exchanges[name]; {
 		case x.Internal:
 		case strings.TrimSpace(name) != name: // route.exchange would name the exchange without the spaces
 			p.note("Kafka producers cannot reach exchange %s, because its name starts or ends with a space. "+
 				"Bind it to a new fanout exchange, and plan again.", Quote(name))
+		case isUnused[name]:
+			unused = append(unused, x)
 		case p.deadLetters[name]:
 			last = append(last, x)
 		default:
@@ -44,6 +48,11 @@ func (p *planner) planSetup() {
 	}
 	for _, x := range all {
 		p.addEntry(x)
+	}
+	for _, x := range unused {
+		setup, producers := p.out.Setup, p.out.Producers
+		p.addEntry(x)
+		p.forGroups[x.Name], p.out.Setup, p.out.Producers = slices.Clone(p.out.Setup[len(setup):]), setup, producers
 	}
 	// A pairing warns about the keys that get no topic, unless other steps have covered them.
 	isPairing := func(c Command) int { return strings.Count(c[1], "pair") }
