@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"errors"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -43,6 +44,14 @@ func TestOperatorSeesAndChangesTheCluster(t *testing.T) {
 	}
 	says(1, []string{"is live"}, "remove", "--http", first.HTTP, last.Name)
 	says(1, []string{"secret"}, "remove", "--http", first.HTTP, "--secret", "wrong", last.Name)
+	raw, err := http.NewRequestWithContext(t.Context(), http.MethodDelete, "http://"+first.HTTP+"/cluster/n9", nil)
+	must(t, err)
+	raw.Header.Set("Authorization", "Bearer "+harness.ClusterSecret)
+	refusal, err := http.DefaultClient.Do(raw)
+	must(t, err)
+	if refusal.Body.Close(); refusal.StatusCode != http.StatusUnauthorized {
+		t.Errorf("a request with the secret itself gets %s", refusal.Status)
+	}
 	says(1, []string{"no node 'n9'"}, "remove", "--http", first.HTTP, "n9")
 	says(0, []string{"--node n4", "--cluster 127.0.0.1:7", first.Cluster}, "add", "--http", first.HTTP, "--wait", "0s", "n4", "127.0.0.1:7")
 	must(t, last.Stop())

@@ -230,8 +230,9 @@ func (g *Gateway) suspendSilent(ctx context.Context) error {
 	return g.views.queues.Suspend(ctx, g.node.Silent)
 }
 
-// clusterHandler serves the cluster's status, and removes nodes for callers with the cluster's
-// secret, or the token that is derived from it. It returns nil on a single node.
+// clusterHandler serves the cluster's status, and removes nodes for callers with the token that
+// is derived from the cluster's secret. The secret itself is refused: it is also the nodes' TLS
+// key, and this port is plaintext by default. It returns nil on a single node.
 func (g *Gateway) clusterHandler() http.Handler {
 	if g.opts.peer == nil {
 		return nil
@@ -253,9 +254,9 @@ func (g *Gateway) clusterHandler() http.Handler {
 	})
 	mux.HandleFunc("DELETE /cluster/{node}", func(w http.ResponseWriter, r *http.Request) {
 		trail := g.trailOf(r, "cluster.secret")
-		if c.Secret == "" || !hasSecret(r, c.Secret) && !hasSecret(r, token()) {
+		if c.Secret == "" || !hasSecret(r, token()) {
 			trail.Add(audit.Event{Action: "login", Outcome: audit.Refused})
-			http.Error(w, "the cluster secret is missing or wrong; see 'polylog cluster remove -h'", http.StatusUnauthorized)
+			http.Error(w, "the cluster secret is missing or wrong, or was not sent by this release's command; see 'polylog cluster remove -h'", http.StatusUnauthorized)
 			return
 		}
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 4<<10))
