@@ -62,7 +62,7 @@ scene('a vhost is created, narrows the lists, and is deleted only by its name', 
 
   await tab.go('vhosts')
   await tab.press('Delete', tab.row('team/a'))
-  await tab.sees('1 topic with 2 unsettled messages', tab.dialog)
+  await tab.sees('loses 2 stored records', tab.dialog)
   await fails(tab.submit('Delete', { 'Type its name to confirm': 'team' }))
   await tab.submit('Delete', { 'Type its name to confirm': 'team/a' })
   equal(await api('GET', ['vhosts', 'team/a']), undefined, 'the vhost')

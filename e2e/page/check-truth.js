@@ -86,6 +86,14 @@ scene('the list of queues and the route tester show a cutover to topics, and its
   await tab.seesSoon('reaches 2 queues', tab.card('Routes'))
   await tab.go('groups', { filter: 'tollers' })
   await tab.sees(/^tollers ?rolled back/, tab.main.locator('tbody'))
+
+  // The topic still gets the messages, but the stopped group does not fall behind.
+  const lags = async () => (await api('GET', ['polylog', 'groups', '/', 'tollers', 'history'])).lag
+  channel.publish('switched', 'toll.paid', Buffer.from('later'))
+  await channel.waitForConfirms()
+  const samples = (await lags()).length
+  await until('another sample', async () => (await lags()).length > samples)
+  equal((await lags()).at(-1), 0, 'the sampled lag')
 })
 
 scene('following counts the messages that a worker has taken first', async tab => {

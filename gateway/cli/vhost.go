@@ -28,11 +28,11 @@ func vhostCalls() []apiCall {
 		{
 			name: "vhost delete", arguments: "VHOST", summary: "delete a vhost and everything in it",
 			about: "Closes a vhost's connections and deletes its permissions, queues, topics, exchanges, groups,\n" +
-				"sessions and retained messages, without confirmation. Also deletes the data of a vhost\n" +
+				"sessions and retained messages. Also deletes the data of a vhost\n" +
 				"that was removed from the vhosts setting.",
-			define: withoutFlags(func(r *apiRequest) error {
+			define: guarded(withoutFlags(func(r *apiRequest) error {
 				return r.change(http.MethodDelete, apiPath("vhosts", r.arguments[0]), nil, "deleted vhost "+word(r.arguments[0]))
-			}),
+			})),
 		},
 		{
 			name: "vhost protect", arguments: "VHOST", summary: "protect a vhost from deletion",

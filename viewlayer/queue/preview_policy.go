@@ -105,7 +105,7 @@ func (f Forecast) lossOf(t *topic.Topic, next *policy.Set) (l Loss, changed *top
 		if err != nil {
 			return l, t, err
 		}
-		changed = topic.Imposition{Topic: t, Imposed: im.imposed, Overflow: im.rules.length.overflow()}.Preview()
+		changed = v.topics.PreviewImposition(topic.Imposition{Topic: t, Imposed: im.imposed, Overflow: im.rules.length.overflow()})
 		if e := im.rules.expires; e > 0 && (old.expires == 0 || e < old.expires) && t.MovedTo == "" && !v.consumersOf(t).some() {
 			l.ExpiresAfter = e
 		}

@@ -107,7 +107,7 @@ func (c *Catalog) deletedQueue(t *Topic, declared map[string]string) *Topic {
 	deleted := Spec{AckPolicy: Retain, Durable: true, Hidden: t.Hidden, Priorities: t.Priorities, Config: config}.Preview()
 	deleted.ID, deleted.Created, deleted.Implicit = t.ID, t.Created, ImplicitKafka
 	deleted.notes = notes{Sources: sources, Deleted: max(c.now().UnixMilli(), 1)}
-	if t.notes.Readers == topicMark {
+	if t.WasKafkaTopic() {
 		deleted.notes.Readers = topicMark
 	}
 	return deleted

@@ -44,7 +44,7 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	overridden := t.overriddenLimits(&s)
 	if t.IsDeletedQueue() {
 		maps.DeleteFunc(config, func(name, _ string) bool { return t.notes.Sources[name].Inherited })
-		s.HasKafkaRecords = t.notes.Readers == topicMark
+		s.HasKafkaRecords = t.WasKafkaTopic()
 	}
 	maps.Copy(config, s.Config)
 	for name := range overridden {

@@ -16,7 +16,7 @@ func (c *Catalog) Preview(t *Topic, changes []Change) (*Topic, error) {
 	if err != nil {
 		return nil, err
 	}
-	return t.withConfig(config), nil
+	return c.keepingReaders(t, t.withConfig(config)), nil
 }
 
 // PreviewRetention returns the first offset of a partition that retention would keep if it ran now.

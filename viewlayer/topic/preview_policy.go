@@ -2,16 +2,6 @@ package topic
 
 import "maps"
 
-// Preview returns the topic as Impose would leave it. The result must not be used for writing.
-func (im Imposition) Preview() *Topic {
-	t, next := im.Topic, *im.Topic.Unmoved()
-	next.imposed, next.Overflow = im.Imposed, im.Overflow
-	next.configure(t.OwnConfig())
-	next.policyChanged = t.policyChanged || next.AckPolicy != t.Unmoved().AckPolicy
-	next.moveTo(t.MovedTo)
-	return &next
-}
-
 // PreviewCaps returns a copy of a topic whose settings include retention caps that are not stored
 // yet. A negative cap is none. The result must not be used for writing.
 func (c *Catalog) PreviewCaps(t *Topic, d Defaults, millis, bytes int64) *Topic {

@@ -41,6 +41,10 @@ const markWait = time.Second
 // HasReaderMark reports whether the queue keeps settled records only because it has a reader.
 func (t *Topic) HasReaderMark() bool { return t.notes.Readers != unmarked }
 
+// WasKafkaTopic reports whether the queue retains its records because it has adopted a topic to
+// which Kafka producers had written.
+func (t *Topic) WasKafkaTopic() bool { return t.notes.Readers == topicMark }
+
 // HasStaleReaderMark reports whether no reader has made a request since AgeReaderMark was called.
 func (t *Topic) HasStaleReaderMark() bool { return t.notes.Readers == staleMark }
 
@@ -75,7 +79,7 @@ func (t *Topic) hasRetired(group string) bool {
 
 // withReaderMark returns a copy of a queue that follows its readers, with another mark.
 func (t *Topic) withReaderMark(m readerMark) *Topic {
-	if m != unmarked && t.notes.Readers == topicMark {
+	if m != unmarked && t.WasKafkaTopic() {
 		m = topicMark
 	}
 	next := *t.Unmoved()

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/links"
+	"github.com/polylog-broker/polylog/gateway/management/preview"
 	"github.com/polylog-broker/polylog/gateway/migration/importstate"
 	"github.com/polylog-broker/polylog/gateway/web/api"
 	"github.com/polylog-broker/polylog/internal/errtype"
@@ -29,29 +31,31 @@ const (
 )
 
 // DeleteVhost marks a served or unserved vhost as deleted, and empties it.
-func DeleteVhost(c *api.Call, name string) error {
+func DeleteVhost(c *api.Call, runner *links.Runner, name string) (any, error) {
 	mark := c.Table.DeleteVhost
 	v, isServed := c.Table.Vhost(name)
 	if !v.Fixed && c.NodesNaming != nil {
 		// Such a node would keep its connections, and confirm messages for the deleted vhost.
 		if nodes := c.NodesNaming(name); len(nodes) > 0 {
-			return &access.FixedError{What: "vhost", Name: name, File: "the settings of " + strings.Join(nodes, ", ")}
+			return nil, &access.FixedError{What: "vhost", Name: name, File: "the settings of " + strings.Join(nodes, ", ")}
 		}
 	}
 	if !isServed {
 		unserved, err := c.UnservedVhosts()
 		if err != nil {
-			return err
+			return nil, err
 		}
 		if !slices.Contains(unserved, name) {
-			return api.Absent(api.ErrNotFound, "vhost", name)
+			return nil, api.Absent(api.ErrNotFound, "vhost", name)
 		}
 		mark = c.Table.DeleteUnservedVhost
 	}
-	if err := mark(c.Ctx, c.By(), name); err != nil {
-		return err
-	}
-	return emptyVhost(c.Ctx, c.Broker, name)
+	return c.Guard(func() ([]api.Effect, error) { return preview.Vhost(c, runner, name) }, func() (api.Reply, error) {
+		if err := mark(c.Ctx, c.By(), name); err != nil {
+			return api.Reply{}, err
+		}
+		return api.NoContent, emptyVhost(c.Ctx, c.Broker, name)
+	})
 }
 
 // emptyVhost removes the contents of a vhost that is marked as deleted. Otherwise it does nothing.

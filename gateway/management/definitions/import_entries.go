@@ -159,6 +159,7 @@ func (im *importing) readQueue(f *api.Fields) (func() error, error) {
 	if t, err := im.Topics.Find(d.Namespace, d.Name); isRepeated || err == nil && t.Implicit == topic.Explicit {
 		return nil, nil // the existing object is not changed
 	}
+	d.WasKafkaTopic = im.queueSettings[key].WasKafkaTopic
 	im.newQueues[d.Namespace]++
 	im.created["queues"]++
 	if kind == "quorum" {

@@ -24,6 +24,8 @@ type topicEntry struct {
 	Partitions int               `json:"partitions"` // 0 if they stand for priorities
 	Settings   map[string]string `json:"settings"`
 	Paused     bool              `json:"paused"`
+	// WasKafkaTopic means that the queue has adopted a Kafka topic, and so retains its records.
+	WasKafkaTopic bool `json:"was_kafka_topic"`
 	// AutoCreated names the protocol that has created the topic, so that a queue can still adopt it.
 	AutoCreated string `json:"auto_created"`
 	// Kafka's tools read these back.
@@ -52,6 +54,9 @@ func exportQueueSettings(c *api.Call, t *topic.Topic, sections map[string][]obje
 		(len(t.Shards) == declared.Partitions || t.Priorities != nil)
 	if c.Queues.IsPaused(t) && t.MovedTo == "" {
 		o["paused"], isPlain = true, false
+	}
+	if t.WasKafkaTopic() {
+		o["was_kafka_topic"], isPlain = true, false
 	}
 	if !isPlain {
 		sections[queueSettingsSection] = append(sections[queueSettingsSection], o)

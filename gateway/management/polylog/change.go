@@ -93,7 +93,7 @@ func set(p *httpcall.Parameters) topicAction {
 			altered, err = c.Topics.Preview(t, changes)
 		}
 		if err == nil {
-			effects, err = c.Confirm(preview.Settings(c.Call, t, altered, c.records(t)))
+			effects, err = c.Confirm(preview.Settings(c.Call, t, altered, c.Records(t)))
 		}
 		if err == nil && p.IsDryRun() {
 			return c.previewChange(t, altered, changes, partitions, effects)

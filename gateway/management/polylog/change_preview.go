@@ -73,7 +73,7 @@ func (c *call) effectsOfDeletion(t *topic.Topic) (effects []api.Effect, _ error)
 	add := func(kind, name string, messages int64, format string, args ...any) {
 		effects = append(effects, api.Effect{Kind: kind, Vhost: t.Namespace, Name: name, Messages: messages, Named: true, Text: fmt.Sprintf(format, args...)})
 	}
-	if n := c.records(t); n > 0 {
+	if n := c.Records(t); n > 0 {
 		add("deleted", t.Name, n, "the %s %q loses %s, for all protocols", kindOf(t), t.Name, api.Counted(n, "stored record"))
 	}
 	if q, err := c.Queues.Find(t.Namespace, t.Name, ""); err == nil {

@@ -94,7 +94,7 @@ func findDeadLetters(p *httpcall.Parameters) action {
 		slices.SortFunc(all, func(a, b *topic.Topic) int { return cmp.Compare(a.Name, b.Name) })
 		answer := LetterQueues{Queues: []LetterQueue{}, Done: true}
 		for i, t := range all {
-			if t.Name <= after || c.records(t) == 0 || !c.Principal.May(access.Read, access.Topic(t)) {
+			if t.Name <= after || c.Records(t) == 0 || !c.Principal.May(access.Read, access.Topic(t)) {
 				continue
 			}
 			ready, bytes, err := c.readyIfDeadLetters(t)

@@ -84,7 +84,7 @@ func (c *call) measureTopics(d *Disks) (total int64, err error) {
 		}
 		total += size
 		if size > 0 {
-			d.Topics = append(d.Topics, TopicSize{t.Namespace, t.Name, kindOf(t), t.AckPolicy.String(), c.records(t), size})
+			d.Topics = append(d.Topics, TopicSize{t.Namespace, t.Name, kindOf(t), t.AckPolicy.String(), c.Records(t), size})
 		}
 	}
 	slices.SortFunc(d.Topics, func(a, b TopicSize) int {

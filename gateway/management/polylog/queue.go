@@ -73,7 +73,7 @@ func (c *call) purge(q *queue.Queue, dryRun bool) (any, error) {
 		err = after(n.Waiting+n.Parked+n.Kept, "purged", err)
 	}
 	p := Purged{Purged: n.Waiting, Parked: n.Parked, Undelivered: n.Kept, DryRun: dryRun}
-	if kept := c.records(t); kept > 0 && t.HasReaderMark() {
+	if kept := c.Records(t); kept > 0 && t.HasReaderMark() {
 		p.Warnings = []string{fmt.Sprintf("the queue keeps purged messages for its Kafka and MQTT readers (%d in this topic); "+
 			"'polylog topic show' names the slowest", kept)}
 	} else if kept > 0 && t.AckPolicy != topic.Delete {

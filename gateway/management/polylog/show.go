@@ -135,7 +135,7 @@ func kindOf(t *topic.Topic) string {
 
 // summarize describes a topic for a list. A topic that has just been deleted has no records.
 func (c *call) summarize(t *topic.Topic) Topic {
-	s := Topic{t.Name, kindOf(t), len(t.Shards), t.AckPolicy.String(), c.records(t), map[string]string{}, nil, c.Topics.IsAutomatic(t), nil}
+	s := Topic{t.Name, kindOf(t), len(t.Shards), t.AckPolicy.String(), c.Records(t), map[string]string{}, nil, c.Topics.IsAutomatic(t), nil}
 	if c.Principal.May(access.DescribeConfigs, access.Topic(t)) {
 		maps.Copy(s.Settings, t.Config)
 	}
@@ -143,15 +143,6 @@ func (c *call) summarize(t *topic.Topic) Topic {
 }
 
 // records counts the records of a topic. A topic that has just been deleted has none.
-func (c *call) records(t *topic.Topic) (sum int64) {
-	for _, sh := range t.Shards {
-		if n, err := c.Store.Live(sh); err == nil {
-			sum += n
-		}
-	}
-	return sum
-}
-
 func (c *call) listSummaries() (any, error) {
 	all, err := c.topics(false)
 	list := Topics{[]Topic{}}

@@ -55,7 +55,7 @@ func (c *call) listTopics() (any, error) {
 		"unacknowledged": func(i int) any { return queueStats.Of(all[i]).Unacknowledged },
 		"delayed":        func(i int) any { return queueStats.Of(all[i]).Delayed },
 		"consumers":      func(i int) any { return queueStats.Of(all[i]).Consumers },
-		"records":        func(i int) any { return vhosts[all[i].Namespace].records(all[i]) },
+		"records":        func(i int) any { return vhosts[all[i].Namespace].Records(all[i]) },
 		"lag": func(i int) any {
 			byTopic, _ := lags[all[i].Namespace]() // the descriptions report the error
 			return largest(byTopic[all[i].Name])

@@ -196,7 +196,7 @@ func (t *tracer) topicsLeft() (all []*topic.Topic, err error) {
 			t.leaveOut("rights", "", "the topics that the user may not read")
 		case one.Owner == "":
 			return false
-		case t.call.records(one) > 0:
+		case t.call.Records(one) > 0:
 			t.leaveOut("exclusive", "", "exclusive queues, which only their own connection may read")
 		}
 		return true

@@ -3,7 +3,10 @@ package preview
 import (
 	"fmt"
 
+	"github.com/polylog-broker/polylog/gateway/links"
 	"github.com/polylog-broker/polylog/gateway/web/api"
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -24,4 +27,30 @@ func Settings(c *api.Call, t, next *topic.Topic, records int64) (effects []api.E
 	}
 	locate(effects, t, c.Principal)
 	return effects, nil
+}
+
+// Vhost returns the effects of deleting a vhost. Only the links of other vhosts are not named.
+func Vhost(c *api.Call, runner *links.Runner, name string) (effects []api.Effect, err error) {
+	if _, isServed := c.Table.Vhost(name); isServed {
+		draft := c.Table.Draft()
+		if err := draft.DeleteVhost(c.Ctx, c.By(), name); err != nil {
+			return nil, err
+		}
+		if effects, err = Access(c, runner, draft); err != nil {
+			return nil, err
+		}
+	}
+	for i, e := range effects {
+		if e.Kind == "link" && e.Vhost == name {
+			effects[i].Named, effects[i].Text = true, fmt.Sprintf("the link %q is deleted", e.Name)
+		}
+	}
+	topics, err := c.Topics.List(name)
+	for _, t := range topics {
+		if n := c.Records(t); n > 0 && !t.Internal {
+			effects = append(effects, deletion(queue.Deletable{Records: n}, nil, true))
+			locate(effects[len(effects)-1:], t, access.Unrestricted(c.By(), name))
+		}
+	}
+	return effects, err
 }

@@ -82,10 +82,10 @@ func TestRouteWithoutADryRunRefusesIt(t *testing.T) {
 	}
 	f.want(400, "PUT polylog/mosquitto-acl/v", "dry_run=true\n")
 	f.want(400, "PUT vhosts/w", `{"dry_run":true}`, "has no dry run")
-	f.want(400, "DELETE vhosts/v", `{"dryRun":"true"}`, "has no dry run")
-	f.want(400, "DELETE vhosts/v", `dry_run=true`, "has no dry run")
-	f.want(400, "DELETE vhosts/v", `{dry_run:true}`, "has no dry run")
-	f.want(400, "DELETE vhosts/v", `{"a":"`+strings.Repeat("x", 5000)+`","dry_run":true}`, "has no dry run")
+	f.want(400, "DELETE vhosts/v/deletion/protection", `{"dryRun":"true"}`, "has no dry run")
+	f.want(400, "DELETE vhosts/v/deletion/protection", `dry_run=true`, "has no dry run")
+	f.want(400, "DELETE vhosts/v/deletion/protection", `{dry_run:true}`, "has no dry run")
+	f.want(400, "DELETE vhosts/v/deletion/protection", `{"a":"`+strings.Repeat("x", 5000)+`","dry_run":true}`, "has no dry run")
 	f.want(400, "POST vhosts/v/deletion/protection", `{"dry_run":true}`, "has no dry run")
 	f.want(204, "DELETE vhosts/v?dry_run=false", ``)
 }

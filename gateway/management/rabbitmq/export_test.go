@@ -110,6 +110,13 @@ func randomSetup(f fixture, r *rand.Rand) {
 			_, err := f.Topics.Create(ctx, s)
 			f.check(err)
 		}
+		former, err := f.Topics.Create(ctx, topic.Spec{Namespace: vhost, Name: "former", Partitions: 1, AckPolicy: topic.Retain, Durable: true, Implicit: topic.ImplicitKafka})
+		f.check(err)
+		_, err = f.Topics.Adopt(ctx, former, topic.Spec{Namespace: vhost, Name: "former", Partitions: 1, AckPolicy: topic.Delete, Durable: true, HasKafkaRecords: true})
+		f.check(err)
+		if former, err = f.Topics.Current(former); err != nil || !former.WasKafkaTopic() {
+			f.t.Fatalf("the adopted topic is %+v: %v", former, err)
+		}
 		// The settings come from the broker's own tables, so that a new one is tried too.
 		for range 150 {
 			t, err := f.Topics.Find(vhost, pick(r, names...))
@@ -169,12 +176,12 @@ func setupOf(f fixture) map[string]string {
 			fields, name := reflect.ValueOf(*t), v.Name+" "+t.Name+" "
 			for field := range fields.Type().Fields() {
 				// The export makes a queue's type explicit, which the comparison of the exports covers.
-				if field.IsExported() && !slices.Contains([]string{"ID", "Shards", "Created", "Arguments", "Adopted"}, field.Name) {
+				if field.IsExported() && !slices.Contains([]string{"ID", "Shards", "Created", "Arguments", "Adopted", "AdoptedAt"}, field.Name) {
 					text, _ := json.Marshal(fields.FieldByIndex(field.Index).Interface())
 					all[name+field.Name] = strings.Replace(string(text), "null", "{}", 1)
 				}
 			}
-			all[name+"rest"] = fmt.Sprint(len(t.Shards), t.OwnConfig(), t.ReplicationFactor(), f.Queues.IsPaused(t), len(f.Router.BindingsTo(t)), t.IsExplicit(topic.ConfigAckPolicy))
+			all[name+"rest"] = fmt.Sprint(len(t.Shards), t.OwnConfig(), t.ReplicationFactor(), f.Queues.IsPaused(t), len(f.Router.BindingsTo(t)), t.IsExplicit(topic.ConfigAckPolicy), t.WasKafkaTopic())
 		}
 		for _, p := range f.Policies().Parameters(v.Name) {
 			all[v.Name+" "+p.Name] = fmt.Sprint(string(p.Value), links.IsPaused(f.Broker, p))
@@ -259,6 +266,25 @@ func TestSettingsThatAQueueOverridesAreNeitherExportedNorImported(t *testing.T) 
 	}
 	f.want(200, "PATCH polylog/groups/%2F/jobs?reset=share.delivery.count.limit", ``)
 	f.want(200, "POST definitions?counts=true", before, "was NOT applied")
+}
+
+func TestAnImportGivesADeletedIDOnlyToItsOwnSchema(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	const file = `{"polylog_schemas":[{"vhost":"/","subject":"s","version":1,"id":7,"schema":"\"%s\""}]}`
+	registry := f.Schemas.In("/")
+	for range 2 {
+		f.want(0, "POST definitions", fmt.Sprintf(file, "int"))
+		for _, permanently := range []bool{false, true} {
+			_, err := registry.DeleteSubject(t.Context(), "s", permanently)
+			f.check(err)
+		}
+		f.want(400, "POST definitions", fmt.Sprintf(file, "string"), "the id 7 belonged to another schema")
+	}
+	f.check(registry.SetMode(t.Context(), "", schema.Import, false))
+	f.want(0, "POST definitions", fmt.Sprintf(file, "string"))
+	f.check(registry.SetMode(t.Context(), "", "", false))
+	f.want(0, "POST definitions", fmt.Sprintf(file, "string"))
 }
 
 func TestImportLeavesAnExistingTopicAndSaysSo(t *testing.T) {

@@ -57,7 +57,7 @@ func newFixtureAt(t testing.TB, now func() time.Time) fixture {
 	store, err := logstore.Open(logstore.Options{Dir: t.TempDir(), SegmentBytes: 1 << 20, Memory: budget.New(64 << 20)})
 	check(err)
 	t.Cleanup(func() { check(store.Close()) })
-	o := api.Options{Now: time.Now, MessageMax: 1 << 20, Defaults: topic.StandardDefaults, Topics: topic.Open(topic.Options{Store: store, Now: now, NewID: newID})}
+	o := api.Options{Now: time.Now, MessageMax: 1 << 20, Defaults: topic.StandardDefaults, Topics: topic.Open(topic.Options{Store: store, Now: now, NewID: newID, Automatic: true})}
 	o.Schemas = schema.Open(schema.Options{Store: store, Now: time.Now, After: time.After, NewID: func() [16]byte { return newID() }})
 	cluster := stats.Cluster{Node: "n", ID: "drawn", Self: func(bool) stats.Node { return stats.Node{} }, Clients: new(stream.Registry)}
 	o.Logins, err = auth.Open(auth.Options{Store: store, Config: config.Default()})

@@ -259,6 +259,7 @@ func TestPreviewOfTopicSettingsAndResets(t *testing.T) {
 		t.Errorf("a longer retention has the effects %v", effects)
 	}
 	f.want(200, "PATCH polylog/topics/%2F/q?dry-run&setting=ack.policy=delete", ``, "loses 3 stored records (ack.policy), including 2 not yet read")
+	f.want(200, "PATCH polylog/topics/%2F/q?dry-run&reset=ack.policy", ``, `loses 1 stored record (ack.policy)"`)
 	f.confirming("none").want(409, "PATCH polylog/topics/%2F/q?setting=ack.policy=delete", ``)
 	f.wantEffects("DELETE polylog/topics/%2F/q", ``, "loses 5 stored records", `the group "g" loses its offsets and 4 unread records`)
 	if d := f.sweep()["q"]; d.records != 5 {
@@ -300,6 +301,27 @@ func TestPreviewNamesLostAccessAndStoppedLinks(t *testing.T) {
 	f.want(201, "PUT parameters/federation-upstream/v/up", `{"value":{"uri":"amqp:///%2F"}}`)
 	f.want(201, "PUT policies/v/fed", `{"pattern":"^other$","definition":{"federation-upstream":"up"}}`)
 	f.wantEffects("PUT policies/v/ttl", `{"pattern":"","priority":1,"definition":{"message-ttl":9}}`, `the federated queue "other" from "up" in vhost "v" stops`)
+}
+
+func TestPreviewOfAVhostDeletion(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.want(201, "PUT vhosts/v", ``)
+	f.addUser("ops", "", ".*")
+	f.want(201, "PUT queues/v/q", `{"durable":true}`)
+	f.want(200, "POST exchanges/v/amq.default/publish", `{"routing_key":"q","payload":"x","payload_encoding":"string","properties":{}}`)
+	for _, vhost := range []string{"v", "%2F"} {
+		f.want(201, "PUT parameters/shovel/"+vhost+"/feed", `{"value":{"src-uri":"amqp:///v","src-queue":"from","dest-uri":"amqp://","dest-queue":"to"}}`)
+	}
+	f.wantEffects("DELETE vhosts/v", ``, `the shovel "feed" in vhost "/" stops`, `the queue "q" loses 1 stored record`,
+		`"ops" loses all access to vhost "v"`, `the link "feed" is deleted`)
+	f.confirming(api.ConfirmNamed).want(409, "DELETE vhosts/v", ``, `in vhost \"/\" stops`)
+	f.want(204, "POST vhosts/v/deletion/protection", ``)
+	f.want(412, "DELETE vhosts/v?dry_run=true", ``)
+	f.want(204, "DELETE vhosts/v/deletion/protection", ``)
+	f.want(204, "DELETE parameters/shovel/%2F/feed", ``)
+	f.confirming(api.ConfirmNamed).want(200, "DELETE vhosts/v", ``, "1 stored record")
+	f.want(404, "DELETE vhosts/v?dry_run=true", ``)
 }
 
 func TestTheLastAdministratorStays(t *testing.T) {

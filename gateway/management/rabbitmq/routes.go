@@ -62,7 +62,7 @@ func mainRoutes(with binder) []api.Route {
 		{Method: get, Path: "vhosts", Tag: anyUser, Serve: with((*call).listVhosts)},
 		{Method: get, Path: "vhosts/{vhost}", Tag: anyUser, Serve: with((*call).getVhost)},
 		{Method: put, Path: "vhosts/{vhost}", Tag: admin, Serve: with.fields((*call).putVhost), AnyVhost: true, Long: true},
-		{Method: del, Path: "vhosts/{vhost}", Tag: admin, Serve: with((*call).deleteVhost), AnyVhost: true, Long: true},
+		{Method: del, Path: "vhosts/{vhost}", Tag: admin, Serve: with((*call).deleteVhost), AnyVhost: true, Long: true, DryRun: true},
 		{Method: post, Path: "vhosts/{vhost}/deletion/protection", Tag: admin, Serve: with(protectVhost(true))},
 		{Method: del, Path: "vhosts/{vhost}/deletion/protection", Tag: admin, Serve: with(protectVhost(false))},
 		{Method: get, Path: "vhosts/{vhost}/permissions", Tag: admin, Serve: with((*call).listPermissions)},

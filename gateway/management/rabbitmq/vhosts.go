@@ -73,9 +73,9 @@ func protectVhost(protected bool) func(*call) (any, error) {
 }
 
 func (c *call) deleteVhost() (any, error) {
-	err := definitions.DeleteVhost(c.Call, c.Vhost)
+	answer, err := definitions.DeleteVhost(c.Call, c.Stats.Links, c.Vhost)
 	if errors.Is(err, access.ErrProtected) {
 		return nil, httpcall.Refuse(http.StatusPreconditionFailed, "%v; run `polylog vhost unprotect` first", err)
 	}
-	return api.NoContent, err
+	return answer, err
 }

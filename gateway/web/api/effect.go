@@ -10,6 +10,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/web/httpcall"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // ConfirmedHeader makes a change conditional on its effects. It lists the IDs of the effects that
@@ -137,6 +138,16 @@ func (c *Call) Guard(preview func() ([]Effect, error), change func() (Reply, err
 	}
 	reply.Status, reply.Body = http.StatusOK, Preview{effects, isDryRun}
 	return reply, err
+}
+
+// Records counts a topic's stored records.
+func (c *Call) Records(t *topic.Topic) (sum int64) {
+	for _, sh := range t.Shards {
+		if n, err := c.Store.Live(sh); err == nil {
+			sum += n
+		}
+	}
+	return sum
 }
 
 // Forecast returns what previews use to count losses.

@@ -4,6 +4,7 @@
 import { queryText } from '../app/address.js'
 import { get, Refusal, send } from '../app/api.js'
 import { h } from '../app/dom.js'
+import { input } from './fields.js'
 
 /**
  * @template A the broker's answer
@@ -16,7 +17,8 @@ import { h } from '../app/dom.js'
  * @property {string} verb
  * @property {(preview: A) => Child} [about] if given, the user is also asked about a harmless change
  * @property {(preview: A) => Query} [pinned] replaces parameters whose meaning changes with time
- * @property {(answer: A) => string} done
+ * @property {string} [name] the user must type it to confirm
+ * @property {(answer: A) => string | Promise<string>} done
  */
 
 /** @typedef {Promise<string | import('./dialog.js').Step>} Outcome */
@@ -38,7 +40,7 @@ export async function propose(change) {
   /** @type {(confirmed: string[]) => Outcome} */
   async function apply(confirmed) {
     try {
-      return change.done(await call(change.pinned?.(preview) ?? {}, confirmed))
+      return await change.done(await call(change.pinned?.(preview) ?? {}, confirmed))
     } catch (error) {
       if (error instanceof Refusal && error.effects) return question(error.effects, confirmed, true)
       throw error
@@ -58,10 +60,14 @@ export async function propose(change) {
           )
         : h('p.muted', 'No stored message, link or access is lost.'),
       warningsOf(preview),
+      change.name !== undefined && input('Type its name to confirm', 'name', { required: true }),
     ],
     verb: change.verb,
     destroys: effects.length > 0 || change.method === 'DELETE',
-    submit: () => apply([...confirmed, ...effects.map(e => e.id)]),
+    async submit(typed) {
+      if (change.name !== undefined && typed.name !== change.name) throw new Error('That is not its name.')
+      return apply([...confirmed, ...effects.map(e => e.id)])
+    },
   })
 
   const { effects = [] } = preview

@@ -1,12 +1,13 @@
 // The list of vhosts.
 
 import { address } from '../app/address.js'
-import { get, path, requireNew, send } from '../app/api.js'
+import { path, requireNew, send } from '../app/api.js'
 import { h } from '../app/dom.js'
-import { count, number } from '../app/format.js'
+import { number } from '../app/format.js'
 import { loadUser } from '../app/user.js'
 import { button, empty } from '../parts/blocks.js'
 import { ask, perform } from '../parts/dialog.js'
+import { propose } from '../parts/effects.js'
 import { input, select } from '../parts/fields.js'
 import { list, loadPage } from '../parts/table.js'
 import { accessHead, fixedBadge } from './users.js'
@@ -57,31 +58,17 @@ const newVhost = () =>
 
 /** @param {string} name */
 const deleteVhost = name =>
-  perform(async () => {
-    /** @type {[Api.Vhost, Api.Page<unknown>]} */
-    const [vhost, topics] = await Promise.all([
-      get(path`vhosts/${name}`),
-      get(path`queues/${name}`, { page: 1, page_size: 1 }),
-    ])
-    const held = `${count(topics.total_count, 'topic')} with ${count(vhost.messages, 'unsettled message')}`
-    return {
+  perform(() =>
+    propose({
+      method: 'DELETE',
+      resource: path`vhosts/${name}`,
       title: `Delete the vhost ${name}?`,
-      content: [
-        h(
-          'p',
-          'This deletes ',
-          h('strong', held),
-          ', and all other records, exchanges, groups, sessions and permissions in it.',
-        ),
-        input('Type its name to confirm', 'name', { required: true }),
-      ],
       verb: 'Delete',
-      destroys: true,
-      async submit(typed) {
-        if (typed.name !== name) throw new Error('That is not the vhost’s name.')
-        await send('DELETE', path`vhosts/${name}`)
+      name,
+      about: () => h('p', 'This deletes all its queues, topics, exchanges, groups, sessions, schemas and permissions.'),
+      async done() {
         await loadUser()
         return `Deleted the vhost ${name}.`
       },
-    }
-  })
+    }),
+  )
