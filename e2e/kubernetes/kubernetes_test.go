@@ -85,13 +85,20 @@ func testDefaults(n *namespace) {
 }
 
 func testDayTwo(n *namespace) {
-	n.run(install + "--set image.tag=released")
+	released := n.t.TempDir()
+	n.run("git archive " + harness.LastRelease + " deploy | tar -x -C " + released + "; cd " + released + "; " + install + "--set image.tag=released")
 	n.settle(3)
 	n.startClients()
 	n.plannedStep("the upgrade from the last release", func() {
 		n.run(upgrade + "--set image.tag=latest --set config.cluster.tls=false")
 		n.settle(3)
 		n.shows("helm test polylog --logs", crossed)
+	})
+	n.step("the switch to TLS", func() {
+		n.run(`kubectl patch secret polylog -p '{"stringData": {"cluster-secret": "a new secret for TLS"}}'`)
+		n.run(upgrade + "--set config.cluster.tls=true; kubectl delete pod -l app=polylog")
+		n.settle(3)
+		n.shows("kubectl get secret polylog -o jsonpath={.data.cluster-secret} | base64 -d", "a new secret for TLS")
 	})
 	n.plannedStep("growing to five", func() {
 		n.run(upgrade + "--set replicas=5")
