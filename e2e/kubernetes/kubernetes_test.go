@@ -75,7 +75,7 @@ func testDefaults(n *namespace) {
 	n.settle(3)
 	n.shows("kubectl exec polylog-0 -- /polylog queue peek hello", "Hello")
 
-	n.run("kubectl delete statefulset polylog --cascade=foreground; kubectl create -f - <<END" + example(n.t, "A lost majority") + "END")
+	n.run("kubectl delete statefulset polylog --cascade=foreground; kubectl create -f - <<END" + example(n.t, "Disaster recovery after losing a majority") + "END")
 	n.run("kubectl wait pod/recover --for jsonpath={.status.phase}=Succeeded --timeout 2m")
 	n.run("kubectl delete pod recover; kubectl delete pvc data-polylog-1 data-polylog-2")
 	n.refuses(upgrade+"--set replicas=5", "start with 3")
