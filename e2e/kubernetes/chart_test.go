@@ -219,7 +219,10 @@ func TestChartServesSTOMP(t *testing.T) {
 func example(t *testing.T, heading string) string {
 	page, err := os.ReadFile(filepath.Join(root, "docs/operate/kubernetes.md"))
 	must(t, err)
-	_, text, _ := strings.Cut(string(page), "### "+heading)
+	_, text, found := strings.Cut(string(page), "### "+heading)
+	if !found {
+		t.Fatalf("the guide has no section %q", heading)
+	}
 	_, text, _ = strings.Cut(text, "```yaml")
 	text, _, _ = strings.Cut(text, "```")
 	return text

@@ -177,8 +177,8 @@ func TestReferencesAreResolvedAndKept(t *testing.T) {
 		f.must(remove("outer", true))
 		f.must(remove(inner, true))
 	}
-	if left := f.r.Store.Count(f.prefix); left != 1 {
-		t.Errorf("%d keys are left, want only the counter", left)
+	if left := f.r.Store.Count(f.prefix) - f.r.Store.Count(f.deletedPrefix()); left != 1 {
+		t.Errorf("%d keys are left besides the deleted IDs, want only the counter", left)
 	}
 }
 
