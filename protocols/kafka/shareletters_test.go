@@ -296,7 +296,9 @@ func TestADeadLetterKeepsTheHeadersOfItsRecord(t *testing.T) {
 		}
 		s.ask(produceRequest(12, s.topic, 0, -1, batchOf(t, func(b *record.Builder) { b.Append(time.Now().UnixMilli(), nil, []byte("d"), headers) })))
 		urgent := message.Published{RoutingKey: []byte("jobs"), Properties: []byte{byte(message.FlagPriority >> 8), 0, 7}, Body: []byte("e")}
-		s.ask(produceRequest(12, s.topic, 0, -1, batchOf(t, func(b *record.Builder) { must(t, new(message.Converter).AppendAMQP(b, time.Now().UnixMilli(), &urgent)) })))
+		s.ask(produceRequest(12, s.topic, 0, -1, batchOf(t, func(b *record.Builder) {
+			must(t, new(message.Converter).AppendAMQP(b, time.Now().UnixMilli(), &urgent))
+		})))
 		s.gets(9, "a1 b1 c1 d1 e1")
 		s.acks(codeNone, 3, 4, reject)
 		b.hasLetters("dlq.g", rejectedLetter("d", 3)+" tenant=9999999 content-type=9999999", rejectedLetter("e", 4)+" x-priority=7")
