@@ -83,6 +83,20 @@ func TestAnswersReflectWhatAnotherNodeHasConfirmed(t *testing.T) {
 	}
 }
 
+// publishInTx commits one message to amq.direct, which drops it if the node misses the binding.
+func publishInTx(b *harness.Broker, key string) error {
+	conn, err := client.ConnectAMQP(b.AMQP)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	ch, err := conn.Channel()
+	if err != nil {
+		return err
+	}
+	return errors.Join(ch.Tx(), ch.Publish("amq.direct", key, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent}), ch.TxCommit())
+}
+
 var errStale = errors.New("the answer is stale")
 
 // checkAnswers changes a queue and an exchange on one node, and asks another after each change.
@@ -133,6 +147,9 @@ func checkAnswers(from, to *harness.Broker, name string) error {
 		func() error { return reader.QueueBind(name, "", name, false, nil) },
 		publish,
 		func() error { return holds(1) },
+		func() error { return writer.QueueBind(name, name, "amq.direct", false, nil) },
+		func() error { return publishInTx(to, name) },
+		func() error { return holds(2) },
 		func() error { _, err := writer.QueuePurge(name, false); return err },
 		func() error { return holds(0) },
 		publish,

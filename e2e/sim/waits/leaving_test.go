@@ -72,6 +72,14 @@ func leaveQueue(s *stand, autoDelete, exclusive bool) operation {
 	}
 }
 
+func subscribeClean(s *stand) operation {
+	device := client.ConnectPaho(s.T, s.node, &paho.Connect{ClientID: s.name, CleanStart: true})
+	return timed(func() {
+		_, err := device.Subscribe(s.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: s.name}}})
+		s.must(err)
+	})
+}
+
 func reconnectClean(s *stand) operation {
 	connect := func() *client.Paho {
 		return client.ConnectPaho(s.T, s.node, &paho.Connect{ClientID: s.name, CleanStart: true})
