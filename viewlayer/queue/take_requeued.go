@@ -45,7 +45,7 @@ func (q *Queue) takeRequeued(ctx context.Context, part int, d demand) (int, erro
 		}
 		if there := q.v.alive(from); len(there) < len(from) {
 			putBack(there) // pick again without what other nodes took
-			q.readRequeuedForOrder(ctx, d)
+			q.readRequeuedForOrder(ctx, d, spans)
 			continue
 		}
 		if d.redeliveries || isHeld {
@@ -88,10 +88,9 @@ func (q *Queue) takeRequeued(ctx context.Context, part int, d demand) (int, erro
 				used = without(used, i) // another node took this record
 			}
 			putBack(used)
-			if q.isRacing(live) {
+			if q.readRequeuedForOrder(ctx, d, spans); q.isRacing(live) {
 				return 0, errLostRace
 			}
-			q.readRequeuedForOrder(ctx, d)
 			continue
 		}
 		if err != nil {
@@ -108,14 +107,15 @@ func (q *Queue) takeRequeued(ctx context.Context, part int, d demand) (int, erro
 
 // readRequeuedForOrder reads the requeue records that another node wrote together with a cursor
 // change, because their messages may come first. It skips that for consumers that compete with
-// other nodes, which have no common order.
-func (q *Queue) readRequeuedForOrder(ctx context.Context, d demand) {
+// other nodes, which have no common order, unless the node has just lost a race for spans that
+// were never delivered: the rest of those must not be overtaken.
+func (q *Queue) readRequeuedForOrder(ctx context.Context, d demand, lost []claims.Span) {
 	v := q.v
 	if !v.clustered || d.want == 0 {
 		return
 	}
 	isGet := q.taker.grants[0].c == nil
-	if !isGet && !q.rules().singleActive && q.Consumers() > int64(len(q.localConsumers())) {
+	if !isGet && len(leadingRedeliveries(lost)) == len(lost) && !q.rules().singleActive && q.Consumers() > int64(len(q.localConsumers())) {
 		return
 	}
 	// A change is visible a moment before its records are in the local log. Follow reports an
