@@ -92,7 +92,8 @@ func (r *Router) AttachGate(g publish.Gate) { r.gate = g }
 // Gate returns the gate for publishers' write batches.
 func (r *Router) Gate() publish.Gate { return r.gate }
 
-// CatchUp returns when Route sees every change that any node has confirmed before the call.
+// CatchUp returns when Route sees every change that any node has confirmed before the call. It
+// cannot resolve an unknown outcome (logstore.ReadBarrier).
 func (r *Router) CatchUp(ctx context.Context) error {
 	defer r.Refresh()
 	return logstore.ReadBarrier{Store: r.store}.Await(ctx)

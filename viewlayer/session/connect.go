@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"math"
+	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -256,9 +257,7 @@ func (s *Session) Close(expiry uint32, will bool) {
 	s.saving.Lock()
 	s.mu.Lock()
 	s.saveAll = true
-	if s.final = s.deletionOps(h); s.final == nil {
-		s.final = append(v.suspendOps(s.id, h), s.snapshot()...)
-	}
+	s.departure.plan(s, h)
 	s.closed, s.paused = true, true
 	s.mu.Unlock()
 	s.saving.Unlock()
@@ -271,34 +270,42 @@ func (s *Session) Close(expiry uint32, will bool) {
 	close(s.done)
 }
 
+// departure is the transaction that records a disconnection.
+type departure struct {
+	ops []logstore.Op
+	// mayGainKeys is set once a group may assign claims to the session, or a failed commit may still
+	// take effect.
+	mayGainKeys atomic.Bool
+}
+
 // deletionOpsMax keeps a deletion well within the limits of a transaction.
 const deletionOpsMax = 256
 
-// deletionOps returns the operations that delete a clean session without suspending it first. It
-// returns nil if a will is due, or if the session's keys may still change.
-func (s *Session) deletionOps(h header) []logstore.Op {
-	if s.persistent || h.expiry > 0 || !s.startedClean || !s.loaded || h.hasWill || s.mayGainKeys.Load() {
-		return nil
+// plan suspends the session. It deletes a clean session at once, unless a will is due or the
+// session's keys may still change. The caller holds s.mu.
+func (d *departure) plan(s *Session, h header) {
+	if !s.persistent && h.expiry == 0 && s.startedClean && s.loaded && !h.hasWill && !d.mayGainKeys.Load() {
+		if ops, _ := s.v.cleanupOps(&stored{id: s.id}, true); len(ops) <= deletionOpsMax {
+			d.ops = append(ops, logstore.Remove(s.id.ownerKey(h.owner)))
+			return
+		}
 	}
-	if ops, _ := s.v.cleanupOps(&stored{id: s.id}, true); len(ops) <= deletionOpsMax {
-		return append(ops, logstore.Remove(s.id.ownerKey(h.owner)))
-	}
-	return nil
+	d.ops = append(s.v.suspendOps(s.id, h), s.snapshot()...)
 }
 
 // finish writes the disconnection to the log.
 func (s *Session) finish() {
 	v := s.v
-	txn := logstore.Txn{Do: s.final, Wait: logstore.Relaxed}
+	txn := logstore.Txn{Do: s.departure.ops, Wait: logstore.Relaxed}
 	if !s.persistent && !s.header.hasWill {
 		txn.Wait = logstore.Lazy
 	}
 	switch err := s.commit(txn); {
 	case err == nil:
 		_ = v.advanceIfDue(s.id) // Sweep retries this, and reports a persistent error
-	case errtype.Is[*logstore.LimitError](err) && len(s.final) > suspendOpCount:
+	case errtype.Is[*logstore.LimitError](err) && len(s.departure.ops) > suspendOpCount:
 		v.opts.log.Warnf("the delivery state of client %q is too large to save: %v", s.id.client(), err)
-		s.final = s.final[:suspendOpCount]
+		s.departure.ops = s.departure.ops[:suspendOpCount]
 		s.finish()
 	case !errors.Is(err, ErrTakenOver):
 		v.mu.Lock()

@@ -62,7 +62,7 @@ type member struct {
 // enrol stores a shared subscription. The first one creates the group at the end of its shards.
 func (s *Session) enrol(sub *subscription) error {
 	v, id := s.v, sub.group(s.id.namespace())
-	s.mayGainKeys.Store(true)
+	s.departure.mayGainKeys.Store(true)
 	for {
 		if err := v.dropIfEmpty(id); err != nil {
 			return err

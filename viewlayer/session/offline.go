@@ -14,7 +14,7 @@ import (
 // keys stop changing, and makes it due immediately. The second (advance) does the work that is due,
 // and is repeated when the will delay and the session expiry interval have passed. Any node can run
 // either, because each is conditional on the header that it read. Most clean sessions need only one
-// transaction (Session.deletionOps).
+// transaction (departure.plan).
 
 // never is the due time of a session that has nothing left to wait for.
 const never = math.MaxInt64

@@ -85,7 +85,7 @@ func (s *Session) commit(txn logstore.Txn) error {
 		return ErrTakenOver
 	}
 	if err != nil {
-		s.mayGainKeys.Store(true)
+		s.departure.mayGainKeys.Store(true)
 	}
 	return err
 }

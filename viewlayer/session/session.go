@@ -57,9 +57,6 @@ type Session struct {
 	incoming packetIDs       // QoS 2 publishes that are stored and not released
 	producer direct.Producer // only Publish uses it
 	noLocal  atomic.Int32    // number of subscriptions with the No Local option
-	// mayGainKeys is set once a group may assign claims to the session, or a failed commit may still
-	// take effect.
-	mayGainKeys atomic.Bool
 	// hasEchoes means that the client has published to its own subscriptions since awaitEchoes.
 	hasEchoes bool
 	// renewsUntil is the time in Unix ms until which a new subscription may be renewing one that a
@@ -98,10 +95,10 @@ type Session struct {
 	walkWaits     bool      // the next retained message needs a window slot
 	ahead         lookahead
 	flights       flights
-	releases      []uint16      // PUBRELs that wait for a save
-	settled       []string      // keys that the next save removes: mostly claims
-	waiting       []*group      // groups that wait for capacity in this session
-	final         []logstore.Op // operations that record the disconnection
+	releases      []uint16 // PUBRELs that wait for a save
+	settled       []string // keys that the next save removes: mostly claims
+	waiting       []*group // groups that wait for capacity in this session
+	departure     departure
 	losses        lossLog
 	remote        *remoteReads  // nil unless a read waits for the bucket
 	stepped       chan struct{} // closed by the pump's next step; nil if nobody waits
