@@ -88,7 +88,8 @@ func (q *Queue) takeRequeued(ctx context.Context, part int, d demand) (int, erro
 				used = without(used, i) // another node took this record
 			}
 			putBack(used)
-			if q.readRequeuedForOrder(ctx, d, spans); q.isRacing(live) {
+			q.readRequeuedForOrder(ctx, d, spans)
+			if q.isRacing(live) {
 				return 0, errLostRace
 			}
 			continue
