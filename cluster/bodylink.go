@@ -141,7 +141,8 @@ func (n *Node) watchBodies() {
 	})
 }
 
-// sendsBodies reports whether bodies are enabled and all members appear to have disk space for them.
+// sendsBodies reports whether bodies are enabled and all members appear to have disk space for
+// them.
 func (n *Node) sendsBodies() bool {
 	const margin = 4 * bodyFileBytes
 	disk := n.replicated.admission.fullest.Load()

@@ -58,6 +58,8 @@ var realTime = sim.RealTime{
 	"TestStopTellsClientsAndLosesNothing":              "it tests the handling of SIGTERM",
 	"TestSecondProcessOnTheSameDataIsRefused":          "it tests a file lock between processes",
 	"TestUnderItsUnitACrashEndsByASignal":              "it tests how a real process ends",
+	"TestTheDataOfEachReleaseOpensWhole":               "it unpacks real data directories",
+	"TestWriteTheDataOfEachRelease":                    "it runs earlier releases",
 	"TestImage":                                        "it runs containers",
 	"TestGoInstallsFromAGitRepository":                 "it runs git and go",
 	"TestAReleaseCandidateSortsBeforeItsRelease":       "it runs a script",

@@ -2,9 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -15,28 +12,6 @@ import (
 	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/logstore/seed"
 )
-
-// testdata/released is the data directory that the first release left after a clean shutdown. It
-// had got the messages "old 0" to "old 4" for the queues q0 and q1, and for q0 the acknowledgement
-// of the first two. A Kafka client had produced "event 0" to "event 2" to the topic events.
-func TestADirectoryOfTheFirstReleaseOpensAndGoesOn(t *testing.T) {
-	t.Parallel()
-	dir := filepath.Join(t.TempDir(), "data")
-	must(t, os.CopyFS(dir, os.DirFS("testdata/released")))
-	b := harness.Start(t, harness.Options{Alone: true, Dir: dir})
-	conn := client.DialAMQP(t, b)
-	bindFanout(t, conn, 2)
-	publishVia(t, conn, "amq.fanout", "", nil, 1, client.Numbered("new", 3))
-	must(t, b.Stop())
-	if r := admin.CheckedLog(t, b); r.Format != 2 {
-		t.Errorf("the log has format %d", r.Format)
-	}
-	must(t, b.Start())
-	want := slices.Concat(client.Numbered("old", 5), client.Numbered("new", 3))
-	client.ExpectFetched(t, b, "events", 0, client.Numbered("event", 3))
-	client.ExpectFetched(t, b, "q0", 2, want[2:])
-	client.ExpectConsumed(t, client.DialAMQP(t, b), "q1", want)
-}
 
 // upgrade is a cluster whose nodes run a release or the current program.
 type upgrade struct {

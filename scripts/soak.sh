@@ -46,7 +46,7 @@
 #   omissions   Mutation testing: removing any fsync or transaction precondition must fail a test.
 #               Runs only when named.
 #   fuzz        All fuzz targets.
-#   upgrade     A rolling upgrade from each release, built from the git history, and go install.
+#   upgrade     Rolling upgrades from 0.10.0 and the last release, built from the git history, and go install.
 #   import      Migration from RabbitMQ, Kafka and Mosquitto under load and crashes, including
 #               Spring and Celery. Random RabbitMQ and Kafka workloads, compared with and without
 #               migration.

@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// The releases from which an upgrade must work.
+// The releases whose data must open. A rolling upgrade works from the tenth on.
 const (
 	FirstRelease   = "237a151"
 	SecondRelease  = "689fee4"
@@ -39,8 +39,11 @@ func FindRelease(commit string) error {
 }
 
 // BuildReleased builds a release from the git history in an empty folder, and returns the path of
-// the binary.
+// the binary. It builds nothing if the folder E2E_RELEASES has a binary named after the commit.
 func BuildReleased(dir, commit string) (string, error) {
+	if built, err := exec.LookPath(filepath.Join(os.Getenv("E2E_RELEASES"), commit)); err == nil {
+		return built, nil
+	}
 	root, err := Root()
 	if err != nil {
 		return "", err
@@ -60,12 +63,8 @@ func BuildReleased(dir, commit string) (string, error) {
 	return binary, nil
 }
 
-// UseBinary sets the program for the broker's next starts. It turns MQTT off unless the program is
-// the current one, because the first release refuses an address for it.
-func (b *Broker) UseBinary(path string) {
-	mqtt := ""
-	if current, err := Binary(); err == nil && path == current {
-		mqtt = b.MQTT
-	}
-	b.args[0], b.args[slices.Index(b.args, "--mqtt")+1] = path, mqtt
-}
+// UseBinary sets the program for the broker's next starts.
+func (b *Broker) UseBinary(path string) { b.args[0] = path }
+
+// DisableMQTT turns MQTT off for the next starts. The first release refuses an address for it.
+func (b *Broker) DisableMQTT() { b.args[slices.Index(b.args, "--mqtt")+1] = "" }

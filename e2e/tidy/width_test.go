@@ -16,7 +16,7 @@ type width struct {
 // widestTypes are too large to understand at once, so their numbers may only fall. Give a new
 // mechanism a type of its own. Turning a method into a function does not make a type smaller.
 var widestTypes = []width{
-	{"logstore", "Store", 50, 240},
+	{"logstore", "Store", 50, 235},
 	{"viewlayer/queue", "Queue", 30, 309},
 	{"viewlayer/queue", "View", 51, 263},
 	{"viewlayer/session", "Session", 65, 191},

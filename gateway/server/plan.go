@@ -8,6 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/cluster"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/protocols/amqp"
 	"github.com/polylog-broker/polylog/protocols/kafka"
 	"github.com/polylog-broker/polylog/protocols/mqtt"
@@ -89,7 +90,7 @@ func newPlan(c *config.Config) *plan {
 			Dir: c.Data, Sync: c.Sync.Policy, SyncInterval: c.Sync.Interval, DeliverEarly: earlyDeliveries[c.Sync.DeliverEarly],
 			SegmentBytes: c.Storage.SegmentBytes, CheckpointBytes: c.Storage.CheckpointBytes,
 			CleanRate: orElse(c.Storage.CleanRate, -1), OpenFiles: c.Storage.OpenFiles,
-			PinnedRevision: c.Storage.PinnedRevision,
+			PinnedRevision: cmp.Or(c.Storage.PinnedRevision, revision.Latest),
 			FreeMin:        orElse(c.Storage.FreeMin, -1), ScrubRate: c.Storage.ScrubRate, EraseAfter: orElse(c.Storage.EraseAfter, -1),
 			RemoteCache: c.Tier.Cache,
 		},

@@ -26,7 +26,8 @@ func ToUTF8(raw []byte) []byte {
 func Check(text []byte) error {
 	number := 0
 	for line := range bytes.Lines(text) {
-		if number++; !utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0 {
+		number++
+		if !utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0 {
 			return fmt.Errorf("line %d is not in UTF-8; save the text as UTF-8", number)
 		}
 	}

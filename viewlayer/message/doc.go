@@ -24,8 +24,8 @@
 //
 // # Reasons and limits
 //
-//   - The broker writes version 2 of the reserved headers. Wills and retained messages use version 1,
-//     because Kafka clients never see them.
+//   - The broker writes version 2 of the reserved headers. Wills and retained messages use version
+//     1, because Kafka clients never see them.
 //   - The CloudEvents headers for Kafka consumers must be stored in the record, because Fetch sends
 //     stored batches unchanged. _amqp marks these extra headers, so that the broker can hide them
 //     from AMQP consumers.

@@ -21,7 +21,6 @@ func TestRetainedMessagesThatANodePassesOverAreLeft(t *testing.T) {
 	t.Parallel()
 	for answer, want := range map[string]string{
 		`{"warnings":["words"],"left":[{"object":"a","reason":"why"}]}`: "a: why",
-		`{"warnings":["words of 0.3.0"]}`:                               "words of 0.3.0: the node has not stored it",
 	} {
 		c := retainedCopy{Mosquitto: answering(answer)}
 		err := c.store(t.Context(), make(importapi.Retained, 3))

@@ -29,7 +29,9 @@ func Decode(raw []byte) (blocks []*pem.Block, outside []string, _ error) {
 	if !strings.Contains(text, "-----BEGIN ") {
 		return nil, nil, errNotPEM
 	}
-	if strings.Contains(text, nameInDER) || strings.Contains(text, "\x00") { // a part in DER or UTF-16
+	// A part in another encoding than the first would be skipped. It leaves zeros, or loses dashes.
+	isMixed := strings.Contains(text, "\x00") || strings.Count(text, "-") != bytes.Count(raw, []byte("-"))
+	if isMixed || strings.Contains(text, nameInDER) {
 		return nil, nil, errBinary
 	}
 	text = strings.ReplaceAll(text, "----------BEGIN ", "-----\n-----BEGIN ") // a concatenated part lacked its final newline

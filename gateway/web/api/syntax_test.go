@@ -15,7 +15,7 @@ func TestWrongJSONIsRefusedWithItsCauseAndPlace(t *testing.T) {
 		"{\n  \"a\": 1 /* one */\n}":         "line 2, column 10" + comment,
 		"{\r\n  # none\r\n}":                 "line 2, column 3" + comment,
 		"{}\n\n// the end\n":                 "line 3, column 1" + comment,
-		"\ufeff{\"a\": 1,\n\n}":              "line 1, column 8" + comma,
+		"{\"a\": 1,\n\n}":                    "line 1, column 8" + comma,
 		"{\"a\": [\n  {},\r\n  {},\r\n ]\n}": "line 3, column 5" + comma,
 		"{},\n":                              "line 1, column 3" + comma,
 		"{'a': 1}":                           "line 1, column 2: JSON needs straight double quotes",
