@@ -13,7 +13,7 @@ const (
 	readmeWordsMax = 800
 	guideWordsMax  = 2_000
 	guidesWordsMax = 45_000
-	manualWordsMax = 155_000
+	manualWordsMax = 148_000
 )
 
 // longPages reports each word limit that the README or the manual exceeds. A guide is any page
