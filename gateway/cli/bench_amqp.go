@@ -65,21 +65,12 @@ func runBenchAMQP(ctx context.Context, env Env, args []string) int {
 	if err == nil {
 		loads, err = l.withFeatures(loads, *features)
 	}
-	if err == nil {
-		err = a.Check()
-	}
 	if err != nil {
 		return env.Misused("%v", err)
 	}
-	if *l.against == "" {
-		return l.drive(ctx, loads, &a, nil)
-	}
 	other := a
 	other.URL = *l.against
-	if err := other.Check(); err != nil {
-		return env.Misused("-against: %v", err)
-	}
-	return l.drive(ctx, loads, &a, &other)
+	return l.checkAndDrive(ctx, loads, &a, &other)
 }
 
 // routedLoads returns the loads for each exchange type of a comma-separated list.

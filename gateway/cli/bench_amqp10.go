@@ -39,19 +39,10 @@ func runBenchAMQP10(ctx context.Context, env Env, args []string) int {
 		return code
 	}
 	loads, err := l.loads()
-	if err == nil {
-		err = a.Check()
-	}
 	if err != nil {
 		return env.Misused("%v", err)
 	}
-	if *l.against == "" {
-		return l.drive(ctx, loads, &a, nil)
-	}
 	other := a
 	other.URL = *l.against
-	if err := other.Check(); err != nil {
-		return env.Misused("-against: %v", err)
-	}
-	return l.drive(ctx, loads, &a, &other)
+	return l.checkAndDrive(ctx, loads, &a, &other)
 }

@@ -40,21 +40,12 @@ func runBenchKafka(ctx context.Context, env Env, args []string) int {
 	}
 	loads, err := l.loads()
 	keepIdempotence(fs, &k)
-	if err == nil {
-		err = k.Check()
-	}
 	if err != nil {
 		return env.Misused("%v", err)
 	}
-	if *l.against == "" {
-		return l.drive(ctx, loads, &k, nil)
-	}
 	other := k
 	other.Broker = *l.against
-	if err := other.Check(); err != nil {
-		return env.Misused("-against: %v", err)
-	}
-	return l.drive(ctx, loads, &k, &other)
+	return l.checkAndDrive(ctx, loads, &k, &other)
 }
 
 // kafkaFlags adds the flags of all benchmarks that produce over the Kafka protocol.

@@ -145,6 +145,26 @@ func (l *loadFlags) loads() ([]bench.Load, error) {
 	return loads, nil
 }
 
+// checkable is a broker whose options come from flags.
+type checkable interface {
+	bench.Broker
+	Check() error
+}
+
+// checkAndDrive validates the brokers and runs the loads. It uses theirs only with -against.
+func (l *loadFlags) checkAndDrive(ctx context.Context, loads []bench.Load, ours, theirs checkable) int {
+	if err := ours.Check(); err != nil {
+		return l.env.Misused("%v", err)
+	}
+	if *l.against == "" {
+		return l.drive(ctx, loads, ours, nil)
+	}
+	if err := theirs.Check(); err != nil {
+		return l.env.Misused("-against: %v", err)
+	}
+	return l.drive(ctx, loads, ours, theirs)
+}
+
 // drive runs the loads on one broker, or on two brokers alternately, and prints the results.
 func (l *loadFlags) drive(ctx context.Context, loads []bench.Load, ours, theirs bench.Broker) int {
 	logf := func(format string, args ...any) { fmt.Fprintf(l.env.Stderr, format+"\n", args...) }

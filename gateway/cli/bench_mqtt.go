@@ -40,21 +40,12 @@ func runBenchMQTT(ctx context.Context, env Env, args []string) int {
 		*l.target = bench.MQTTTarget(m.QoS)
 	}
 	loads, err := l.broadcastLoads()
-	if err == nil {
-		err = m.Check()
-	}
 	if err != nil {
 		return env.Misused("%v", err)
 	}
-	if *l.against == "" {
-		return l.drive(ctx, loads, &m, nil)
-	}
 	other := m
 	other.URL = *l.against
-	if err := other.Check(); err != nil {
-		return env.Misused("-against: %v", err)
-	}
-	return l.drive(ctx, loads, &m, &other)
+	return l.checkAndDrive(ctx, loads, &m, &other)
 }
 
 // broadcastLoads returns the loads, with every message going to every consumer.

@@ -283,15 +283,8 @@ func (c *kafkaConsumer) ready(ctx context.Context) error {
 
 func (c *kafkaConsumer) run(ctx context.Context) error {
 	defer close(c.done)
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := until(ctx, c.ended)
 	defer cancel()
-	go func() {
-		select {
-		case <-c.ended:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
 	var latency Histogram
 	defer func() { c.r.measured(&c.r.arrive, &latency) }()
 	for {
@@ -313,6 +306,19 @@ func (c *kafkaConsumer) run(ctx context.Context) error {
 		})
 		c.r.received(n, now)
 	}
+}
+
+// until returns a context that also ends when ended is closed.
+func until(ctx context.Context, ended <-chan struct{}) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		select {
+		case <-ended:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, cancel
 }
 
 func (c *kafkaConsumer) finish(ctx context.Context) error {

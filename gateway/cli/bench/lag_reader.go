@@ -174,15 +174,8 @@ func (c *lagReader) ready(ctx context.Context) error {
 
 func (c *lagReader) run(ctx context.Context) error {
 	defer close(c.done)
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := until(ctx, c.ended)
 	defer cancel()
-	go func() {
-		select {
-		case <-c.ended:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
 	var latency Histogram
 	defer func() { c.r.measured(&c.r.arrive, &latency) }()
 	for {

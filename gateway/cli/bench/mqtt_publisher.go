@@ -2,9 +2,7 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net"
 
 	"github.com/polylog-broker/polylog/protocols/mqtt/wire"
 )
@@ -38,26 +36,7 @@ func (m *MQTT) producer(ctx context.Context, r *round, index int) (client, error
 
 func (p *mqttPublisher) run(ctx context.Context) error {
 	defer p.r.measured(&p.r.confirm, &p.latency)
-	read := make(chan error, 1)
-	ctx, cancel := context.WithCancel(ctx)
-	go func() {
-		defer cancel()
-		read <- p.read()
-	}()
-	err := p.write(ctx)
-	if err == nil && !p.window.drain(ctx, p.r.load.Patience) {
-		err = errors.New("the broker did not acknowledge all messages")
-	}
-	if err == nil {
-		err = p.ping()
-	}
-	if err != nil {
-		p.close()
-	}
-	if readErr := <-read; readErr != nil && !errors.Is(readErr, net.ErrClosed) {
-		return readErr // The broker's reason explains a failed write.
-	}
-	return err
+	return p.window.publish(ctx, p, p.r.load.Patience, p.ping)
 }
 
 func (p *mqttPublisher) write(ctx context.Context) error {

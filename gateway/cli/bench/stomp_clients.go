@@ -2,9 +2,7 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net"
 	"strconv"
 
 	"github.com/polylog-broker/polylog/gateway/cli/stompclient"
@@ -31,26 +29,7 @@ func (s *stomp) producer(ctx context.Context, r *round, index int) (client, erro
 
 func (p *stompSender) run(ctx context.Context) error {
 	defer p.r.measured(&p.r.confirm, &p.latency)
-	read := make(chan error, 1)
-	ctx, cancel := context.WithCancel(ctx)
-	go func() {
-		defer cancel()
-		read <- p.read()
-	}()
-	err := p.write(ctx)
-	if err == nil && !p.window.drain(ctx, p.r.load.Patience) {
-		err = errors.New("the broker did not give all receipts")
-	}
-	if err == nil {
-		err = p.disconnect()
-	}
-	if err != nil {
-		p.close()
-	}
-	if readErr := <-read; readErr != nil && !errors.Is(readErr, net.ErrClosed) {
-		return readErr // the broker's reason explains a failed write
-	}
-	return err
+	return p.window.publish(ctx, p, p.r.load.Patience, p.disconnect)
 }
 
 func (p *stompSender) write(ctx context.Context) error {

@@ -2,6 +2,8 @@ package bench
 
 import (
 	"context"
+	"errors"
+	"net"
 	"sync/atomic"
 	"time"
 )
@@ -80,4 +82,35 @@ func (w *window) drain(ctx context.Context, patience time.Duration) bool {
 		}
 	}
 	return true
+}
+
+// duplex is a producer that writes its messages and reads the broker's answers concurrently.
+type duplex interface {
+	write(context.Context) error
+	read() error
+	close()
+}
+
+// publish runs p until all its messages are answered. It then calls end, which must end p's read.
+func (w *window) publish(ctx context.Context, p duplex, patience time.Duration, end func() error) error {
+	read := make(chan error, 1)
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		read <- p.read()
+	}()
+	err := p.write(ctx)
+	if err == nil && !w.drain(ctx, patience) {
+		err = errors.New("the broker did not acknowledge all messages")
+	}
+	if err == nil {
+		err = end()
+	}
+	if err != nil {
+		p.close()
+	}
+	if readErr := <-read; readErr != nil && !errors.Is(readErr, net.ErrClosed) {
+		return readErr // the broker's reason explains a failed write
+	}
+	return err
 }
