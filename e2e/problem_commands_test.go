@@ -75,12 +75,18 @@ func TestTheAdviceForAnOmittedMoveHandlesEachMessageOnce(t *testing.T) {
 	for range 2 {
 		must(t, client.Get(t, ch, "billing").Ack(false))
 	}
-	must(t, ch.Publish("", "billing", false, false, amqp.Publishing{Body: []byte("direct")}))
+	start := func() *kgo.Client {
+		defer time.Sleep(10 * time.Second)
+		return client.Kafka(t, b, kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("order.paid"), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
+	}
 	publish("order.paid", "before the start")
-	member := client.Kafka(t, b, kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("order.paid"), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
-	time.Sleep(10 * time.Second)
+	start().Close()
+	publish("order.paid", "before the first commit")
+	client.Produce(t, client.Kafka(t, b), &kgo.Record{Topic: "order.paid", Value: []byte("from a fast clock"), Timestamp: time.Now().Add(time.Minute)})
+	member := start()
 	client.Produce(t, client.Kafka(t, b), client.Record("order.paid", 0, "produced"))
-	publish("order.paid", "published")
+	must(t, ch.Publish("", "billing", false, false, amqp.Publishing{Body: []byte("twin")}))
+	publish("order.paid", "twin")
 	for got := 0; got < 2; {
 		got += member.PollFetches(t.Context()).NumRecords()
 	}
@@ -109,8 +115,8 @@ func TestTheAdviceForAnOmittedMoveHandlesEachMessageOnce(t *testing.T) {
 	if slices.Sort(got); fmt.Sprint(got) != "[afterwards waiting while stopped]" {
 		t.Errorf("the group gets %q", got)
 	}
-	for _, want := range []string{"direct", "before the start"} {
-		if d := client.Get(t, ch, "billing"); string(d.Body) != want {
+	for _, want := range []string{"before the start", "before the first commit", "from a fast clock", "twin"} {
+		if d := client.Get(t, ch, "billing"); string(d.Body) != want || want == "twin" && d.Exchange != "" {
 			t.Errorf("the queue has %q, want %q", d.Body, want)
 		}
 	}

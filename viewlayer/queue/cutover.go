@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/eventtopic"
 	"github.com/polylog-broker/polylog/viewlayer/internal/cutover"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -106,6 +107,8 @@ type cutoverRun struct {
 
 	marks    map[topic.ID]string      // the metadata of the group's offsets
 	verified map[logstore.Shard]int64 // the queues have had the unread records below these offsets
+
+	converter message.Converter // for fingerprint
 }
 
 // CutOver durably switches the queue to a group: messages routed to both the queue and one of the

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -23,32 +24,28 @@ import (
 // those from before the group's first start, and those that were sent directly to it.
 
 // fingerprint is equal for a topic's record and its copy in a queue. It also returns their time.
-func fingerprint(rec record.Record, at int64) (uint64, int64) {
+func (c *cutoverRun) fingerprint(rec record.Record, at int64) (uint64, int64) {
+	sum := xxhash.Sum64(rec.Value)
 	for it := rec.Headers(); it.Next(); { // a routed record has its producer's time
 		if h := it.Header(); string(h.Key) == message.HeaderTimestampMs {
 			if produced, err := strconv.ParseInt(string(h.Value), 10, 64); err == nil {
-				at = produced
+				return sum + uint64(produced), produced
 			}
 		}
 	}
-	return xxhash.Sum64(rec.Value) + uint64(at), at
+	var m message.Delivered
+	if message.IsFromAMQP(rec) && c.converter.ToAMQP(rec, at, message.Origin{}, &m) == nil {
+		sum += xxhash.Sum64(m.Exchange) ^ xxhash.Sum64(m.RoutingKey)>>1
+	}
+	return sum + uint64(at), at
 }
 
-// fingerprints is a set, once it is sorted.
-type fingerprints []uint64
-
-func (all fingerprints) has(rec record.Record, at int64) bool {
-	sum, _ := fingerprint(rec, at)
-	_, found := slices.BinarySearch(all, sum)
-	return found
-}
-
-// readQueues returns the fingerprints of the queues' ready messages, and the time of the oldest.
-func (c *cutoverRun) readQueues(ctx context.Context) (all fingerprints, oldest int64, err error) {
+// readQueues returns the sorted fingerprints of the queues' ready messages, and the oldest's time.
+func (c *cutoverRun) readQueues(ctx context.Context) (all []uint64, oldest int64, err error) {
 	oldest, err = math.MaxInt64, c.q.v.awaitReadable(ctx)
 	for i := 0; i < len(c.queues) && err == nil; i++ {
 		err = c.queues[i].q.Peek(ctx, Position{Partition: AllPartitions}, func(d *Delivery) bool {
-			sum, at := fingerprint(d.Record, d.Timestamp)
+			sum, at := c.fingerprint(d.Record, d.Timestamp)
 			all, oldest = append(all, sum), min(oldest, at, d.Timestamp)
 			return true
 		})
@@ -86,7 +83,11 @@ func (c *cutoverRun) findQueued(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	isQueued := func(r *partition.Reader) bool { return queued.has(r.Record(), r.Timestamp()) }
+	isQueued := func(r *partition.Reader) bool {
+		sum, _ := c.fingerprint(r.Record(), r.Timestamp())
+		_, found := slices.BinarySearch(queued, sum)
+		return found
+	}
 	for t, end := range ends {
 		committed, _, err := v.moves.groups.Committed(c.Group, t)
 		for part := 0; part < len(t.Shards) && err == nil; part++ {
@@ -111,11 +112,17 @@ func (c *cutoverRun) findQueued(ctx context.Context) error {
 // startMargin is how long a new group's members may take to look up the end of their partitions.
 const startMargin = 2 * time.Second
 
+// original is a topic's record. The group gets it if its copy has reached a queue after a time.
+type original struct {
+	sum   uint64
+	after int64 // Unix ms
+}
+
 // dropCopies drops the queues' copies of the records that the group has not read, and of those that
-// have arrived since its first start. It may have skipped earlier ones. The call can be repeated.
+// have arrived since it could last skip to the end. The call can be repeated.
 func (c *cutoverRun) dropCopies(ctx context.Context) error {
 	v := c.q.v
-	var copies fingerprints
+	var all []original
 	_, oldest, err := c.readQueues(ctx)
 	for i := 0; i < len(c.topics) && err == nil; i++ {
 		t, committed := c.topics[i], []int64(nil)
@@ -126,9 +133,12 @@ func (c *cutoverRun) dropCopies(ctx context.Context) error {
 		}
 		for part := 0; part < len(committed) && err == nil; part++ {
 			_, err = findRecord(ctx, v.store, t.Shards[part], oldest, maxOffset, func(r *partition.Reader) bool {
-				if sum, _ := fingerprint(r.Record(), r.Timestamp()); r.Offset() >= committed[part] || r.Timestamp() > began {
-					copies = append(copies, sum)
+				var o original
+				o.sum, _ = c.fingerprint(r.Record(), r.Timestamp())
+				if r.Offset() < committed[part] {
+					o.after = began
 				}
+				all = append(all, o)
 				return false
 			})
 		}
@@ -136,16 +146,30 @@ func (c *cutoverRun) dropCopies(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	slices.Sort(copies)
+	order := func(a, b original) int { return cmp.Or(cmp.Compare(a.sum, b.sum), cmp.Compare(a.after, b.after)) }
+	slices.SortFunc(all, order)
 	drop := redrive{Letters: Letters{Limit: never}, drops: true, why: topic.EndRemoved, how: topic.Dropped}
-	drop.chosen = func(it *item) bool { return copies.has(it.rec, it.ts) }
 	for _, each := range c.queues {
+		used := make([]uint32, len(all)) // at the first of equal fingerprints; each record has one copy
+		drop.chosen = func(it *item) bool {
+			sum, _ := c.fingerprint(it.rec, it.ts)
+			first, _ := slices.BinarySearchFunc(all, original{sum, math.MinInt64}, order)
+			if first == len(all) {
+				return false
+			}
+			i := first + int(used[first])
+			if i == len(all) || all[i].sum != sum || it.ts <= all[i].after {
+				return false
+			}
+			used[first]++
+			return true
+		}
 		done, err := drop.run(ctx, each.q, "drop")
 		if err != nil {
 			return err
 		} else if done.OtherOrigin > 0 {
-			c.done.Warnings = append(c.done.Warnings, fmt.Sprintf("queue %q keeps %d messages that were sent directly to it, or before the group "+
-				"first started; let an AMQP consumer handle them, unless the group started at the earliest record", each.topic.Name, done.OtherOrigin))
+			c.done.Warnings = append(c.done.Warnings, fmt.Sprintf("queue %q keeps %d messages that were sent directly to it, or that the group "+
+				"may have skipped when it started without offsets; let an AMQP consumer handle them", each.topic.Name, done.OtherOrigin))
 		}
 	}
 	return nil

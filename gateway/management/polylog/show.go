@@ -142,7 +142,6 @@ func (c *call) summarize(t *topic.Topic) Topic {
 	return s
 }
 
-// records counts the records of a topic. A topic that has just been deleted has none.
 func (c *call) listSummaries() (any, error) {
 	all, err := c.topics(false)
 	list := Topics{[]Topic{}}
