@@ -128,6 +128,9 @@ var dryRunWord = regexp.MustCompile(`(?i)\bdry(?:[^a-z]{0,3}run)?\b`)
 // searchText checks the top-level fields of a JSON body. A body that is neither data nor a single
 // JSON object is ambiguous, so it must not mention a dry run at all.
 func (d *dryRun) searchText(text []byte, isData bool) {
+	if len(text) > 1 && (text[0] == 0 || text[1] == 0) { // UTF-16 or UTF-32 without a byte order mark
+		text = bytes.ReplaceAll(text, []byte{0}, nil)
+	}
 	text = bytes.TrimSpace(text)
 	d.searchJSON(text)
 	if !isData && !(bytes.HasPrefix(text, []byte("{")) && json.Valid(text)) {
