@@ -213,16 +213,16 @@ func TestANodeThatWasAwayFetchesBodiesAndAllRoomComesBack(t *testing.T) {
 	c.equal()
 	away.stop()
 	c.await("a body is kept by two nodes", func() bool { // a busy machine may be too slow for one
-		before := writer.Figures()
+		before := writer.Stats()
 		writeBytes(t, writer, 2*smallBytes)
-		after := writer.Figures()
+		after := writer.Stats()
 		return after.BodiesSent-after.BodiesInlined > before.BodiesSent-before.BodiesInlined
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	must(t, away.start(ctx))
 	c.equal()
-	if f := away.n.Figures(); f.BodiesFetched == 0 || f.BodiesDamaged > 0 {
+	if f := away.n.Stats(); f.BodiesFetched == 0 || f.BodiesDamaged > 0 {
 		t.Errorf("the node has caught up without fetching: %+v", f)
 	}
 	c.await("all bodies are freed", func() bool {

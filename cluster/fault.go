@@ -99,10 +99,10 @@ func (p *Peer) faultIfFull() bool {
 	return true
 }
 
-// AwaitRoom waits until the data directory is writable or ctx ends. It frees space if it can, first
-// by releasing the reserve and then by deleting the local log (shrink.go). It fails if the embedded
-// server does not stop after a fault. The process must then exit.
-func (p *Peer) AwaitRoom(ctx context.Context) error {
+// AwaitDiskSpace waits until the data directory is writable or ctx ends. It frees space if it can,
+// first by releasing the reserve and then by deleting the local log (shrink.go). It fails if the
+// embedded server does not stop after a fault. The process must then exit.
+func (p *Peer) AwaitDiskSpace(ctx context.Context) error {
 	if p.Fault() != nil {
 		if err := p.b.shutDown(); err != nil {
 			return err
@@ -155,7 +155,7 @@ func (n *Node) freeSpaceTimer() (hasFreeSpace func() bool) {
 	since := time.Now()
 	return func() bool {
 		applied, _ := n.store.Following()
-		if applied != before || !n.store.WaitsForRoom() {
+		if applied != before || !n.store.WaitsForSpace() {
 			before, since = applied, time.Now()
 		} else if time.Since(since) >= logFullAfter {
 			n.p.b.fail("the disk that holds its log is full")

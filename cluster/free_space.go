@@ -38,7 +38,7 @@ func defaultFreeMin(dir string) int64 {
 
 type memberFreeSpace struct {
 	node string
-	logstore.Room
+	logstore.FreeSpace
 }
 
 // usable returns the bytes that publishers may fill before the alarm has reached all nodes.
@@ -61,7 +61,7 @@ func (r *replicatedLog) Admit(ctx context.Context, bytes int, moves bool) error 
 			return nil
 		}
 		// fullest is up to one heartbeat old, but the log and the metrics report a local alarm at once.
-		if own := r.admission.own.Load().Room(); own.Alarm && !disk.Alarm {
+		if own := r.admission.own.Load().FreeSpace(); own.Alarm && !disk.Alarm {
 			disk = &memberFreeSpace{r.o.Node, own}
 		}
 		if err := cmp.Or(r.Available(), disk.refusal(size, moves)); err != nil {
@@ -98,28 +98,28 @@ func (r *replicatedLog) DiskAlarm() bool {
 }
 
 // FullestDisk returns the disk of the live member that is nearest to its alarm.
-func (n *Node) FullestDisk() logstore.Room {
+func (n *Node) FullestDisk() logstore.FreeSpace {
 	if disk := n.replicated.admission.fullest.Load(); disk != nil {
-		return disk.Room
+		return disk.FreeSpace
 	}
-	return n.store.Room()
+	return n.store.FreeSpace()
 }
 
-// rooms returns the disks of the live members, the fullest first. Members of an older release do
+// disks returns the disks of the live members, the fullest first. Members of an older release do
 // not report theirs.
-func (s situation) rooms(own logstore.Room) (rooms []memberFreeSpace, live int) {
+func (s situation) disks(own logstore.FreeSpace) (disks []memberFreeSpace, live int) {
 	for _, p := range s.peers {
 		switch {
 		case !p.Live:
 			continue
 		case p.Name == s.self.Node && own.Min > 0:
-			rooms = append(rooms, memberFreeSpace{p.Name, own})
+			disks = append(disks, memberFreeSpace{p.Name, own})
 		case p.beatIsCurrent() && p.beat.Disk.Min > 0:
-			rooms = append(rooms, memberFreeSpace{p.Name, p.beat.Disk})
+			disks = append(disks, memberFreeSpace{p.Name, p.beat.Disk})
 		}
 		live++
 	}
-	slices.SortStableFunc(rooms, func(a, b memberFreeSpace) int {
+	slices.SortStableFunc(disks, func(a, b memberFreeSpace) int {
 		switch {
 		case a.Alarm == b.Alarm:
 			return cmp.Compare(a.usable(), b.usable())
@@ -128,7 +128,7 @@ func (s situation) rooms(own logstore.Room) (rooms []memberFreeSpace, live int) 
 		}
 		return 1
 	})
-	return rooms, live
+	return disks, live
 }
 
 // watchFreeSpace keeps the admission up to date until the node is closed.
@@ -140,17 +140,17 @@ func (n *Node) watchFreeSpace() {
 
 func (n *Node) updateAdmission() {
 	a := &n.replicated.admission
-	rooms, live := n.situation(time.Now()).rooms(n.store.Room())
-	if len(rooms) > 0 && rooms[0].Alarm {
-		n.alarmMin.Store(rooms[0].Min)
+	disks, live := n.situation(time.Now()).disks(n.store.FreeSpace())
+	if len(disks) > 0 && disks[0].Alarm {
+		n.alarmMin.Store(disks[0].Min)
 	} else {
 		n.alarmMin.Store(0)
 	}
-	if len(rooms) == 0 {
+	if len(disks) == 0 {
 		a.fullest.Store(nil)
 		return
 	}
-	disk, was := &rooms[0], n.replicated.DiskAlarm()
+	disk, was := &disks[0], n.replicated.DiskAlarm()
 	// The report may be one heartbeat old, and the allowance lasts for another one.
 	a.allowance.Store(disk.usable()/int64(2*timesStored*live) - n.replicated.out.waitingBytes())
 	a.own.Store(n.store)
@@ -169,9 +169,9 @@ func (r *memberFreeSpace) alarmText() string {
 }
 
 // diskWarnings returns a warning for each member with a disk alarm or with damage.
-func (s situation) diskWarnings(own logstore.Room) (warnings []string) {
-	rooms, _ := s.rooms(own)
-	for _, r := range rooms {
+func (s situation) diskWarnings(own logstore.FreeSpace) (warnings []string) {
+	disks, _ := s.disks(own)
+	for _, r := range disks {
 		if r.Alarm {
 			warnings = append(warnings, r.alarmText())
 		}

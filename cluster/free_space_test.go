@@ -15,10 +15,10 @@ func TestANodesOwnDiskAlarmDoesNotWaitForTheNextHeartbeat(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer store.Close()
-	seed.Await(t, "the disk alarm", func() bool { return store.Room().Alarm })
+	seed.Await(t, "the disk alarm", func() bool { return store.FreeSpace().Alarm })
 	r := &replicatedLog{o: &Options{Node: "n1"}}
 	r.admission.own.Store(store)
-	r.admission.fullest.Store(&memberFreeSpace{"n1", logstore.Room{Free: 1 << 30, Min: 1 << 20}})
+	r.admission.fullest.Store(&memberFreeSpace{"n1", logstore.FreeSpace{Free: 1 << 30, Min: 1 << 20}})
 	r.admission.allowance.Store(1 << 20)
 	if err := r.Admit(t.Context(), 1, false); !errtype.Is[*logstore.DiskFullError](err) {
 		t.Errorf("a publish during the alarm gets %v", err)

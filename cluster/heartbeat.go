@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/offers"
+	"github.com/polylog-broker/polylog/internal/provisional"
 	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore"
 )
@@ -36,9 +36,9 @@ type beat struct {
 	Leaves bool `json:"leaves,omitempty"`
 	// Paused means that the node's replica applies nothing, because it still fetches older entries.
 	Paused bool `json:"paused,omitempty"`
-	// Offers reports the messages that were dispatched to the node, but that it has not delivered yet.
-	// Release 0.7.0 does not report them.
-	Offers offers.Report `json:"offers,omitzero"`
+	// Provisional reports the messages that were dispatched to the node, but that it has not delivered
+	// yet. Release 0.7.0 does not report them.
+	Provisional provisional.Report `json:"offers,omitzero"`
 
 	// These fields handle partial network partitions (links.go). Misses lists the members that the
 	// node does not hear directly.
@@ -47,9 +47,9 @@ type beat struct {
 	Via      string      `json:"via,omitempty"`      // the node that has relayed this beat
 	Fenced   []nodeEpoch `json:"fenced,omitempty"`   // stranded nodes whose epochs have expired
 
-	Disk    logstore.Room `json:"disk,omitzero"`
-	Damaged bool          `json:"damaged,omitempty"` // the node has failed to heal its log
-	forgoes bool          // see freeSpaceRequest
+	Disk    logstore.FreeSpace `json:"disk,omitzero"`
+	Damaged bool               `json:"damaged,omitempty"` // the node has failed to heal its log
+	forgoes bool               // see freeSpaceRequest
 }
 
 func (n *Node) receiveHeartbeat(b *beat) {
@@ -84,8 +84,8 @@ func (n *Node) noteBeat(b *beat, now time.Time) (relay bool) {
 	}
 	c.beat, c.heard = *b, now
 	if b.Epoch != 0 {
-		if !b.Offers.IsZero() {
-			c.report, c.reportEpoch = b.Offers, b.Epoch
+		if !b.Provisional.IsZero() {
+			c.report, c.reportEpoch = b.Provisional, b.Epoch
 		}
 		if isWorking {
 			c.lived = now
@@ -114,9 +114,9 @@ func (n *Node) sendHeartbeat() {
 func (n *Node) ownBeat(now time.Time) beat {
 	s := n.situation(now)
 	b := beat{Node: n.o.Node, Epoch: n.replicated.wanted(), Last: n.replicated.last.Load(), Need: n.need(), Pending: n.unapplied.Load(),
-		Disk: n.store.Room(), Damaged: n.store.Damage() != nil, Paused: n.p.replica.Load().isFetching(), ReadDelay: n.readDelay.at(now),
+		Disk: n.store.FreeSpace(), Damaged: n.store.Damage() != nil, Paused: n.p.replica.Load().isFetching(), ReadDelay: n.readDelay.at(now),
 		Stranded: s.isStranded(n.replicated.out.stuckFor(now)), Misses: s.missed(), Fenced: s.fenced()}
-	b.Offers = n.view.gate.Report(now, s.self.Epoch != 0 && s.mayBeMissed())
+	b.Provisional = n.view.gate.Report(now, s.self.Epoch != 0 && s.mayBeMissed())
 	if n.bodies != nil {
 		b.BodiesUntil = n.bodies.store.until.Load()
 	}

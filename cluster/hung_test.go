@@ -125,7 +125,7 @@ func TestANodeWhoseDiskHangsLeavesAndReturns(t *testing.T) {
 	c.nodes[1].put("meanwhile", nil)
 
 	answer()
-	must(t, m.p.AwaitRoom(limited(t)))
+	must(t, m.p.AwaitDiskSpace(limited(t)))
 	m.stop()
 	must(t, m.start(limited(t)))
 	c.equal()

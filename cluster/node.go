@@ -39,7 +39,7 @@ type Node struct {
 	erasure     erasure
 	isNew       atomic.Bool     // the directory joins for the first time; see confirmed.go
 	streamBytes atomic.Int64    // size of the replicated log; set only on the leader
-	alarmMin    atomic.Int64    // Room.Min of the disk that blocks publishers, or 0
+	alarmMin    atomic.Int64    // FreeSpace.Min of the disk that blocks publishers, or 0
 	unapplied   atomic.Uint64   // beat.Pending; a heartbeat must not wait for the log's lock
 	held        *heldCopy       // the source node's snapshot, kept open until the join
 	deadVoters  []natsd.VoterID // found by the last round of removeServers

@@ -29,9 +29,9 @@ func TestRecoveryTakesInWhatOnlyTheOrderHas(t *testing.T) {
 	survivor := survivorsOf(t, m)
 	large := bytes.Repeat([]byte("compressed, and sent in pieces "), 20_000)
 	c.await("a body is kept", func() bool {
-		before := m.n.Figures()
+		before := m.n.Stats()
 		put(t, m.n.store, "large", large)
-		after := m.n.Figures()
+		after := m.n.Stats()
 		return after.BodiesSent-after.BodiesInlined > before.BodiesSent-before.BodiesInlined
 	})
 	m.n.replicated.out.mu.Lock()

@@ -74,7 +74,7 @@ func (r *replay) await(ctx context.Context, s *logstore.Store) error {
 		switch _, pending := s.Following(); {
 		case delivered && pending == 0:
 			return nil
-		case s.WaitsForRoom():
+		case s.WaitsForSpace():
 			return errors.New("the disk is full: free disk space and run the command again")
 		}
 	}

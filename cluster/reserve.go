@@ -26,7 +26,7 @@ func (p *Peer) releaseReserve() bool { return os.Remove(p.o.reservePath()) == ni
 // limit. It releases the reserve if that is the only cause of an alarm and consumers have no
 // backlog to drain.
 func (n *Node) holdReserve() {
-	path, size, freeSpace := n.o.reservePath(), min(reserveMax, defaultFreeMin(n.o.Dir)/2), n.store.Room()
+	path, size, freeSpace := n.o.reservePath(), min(reserveMax, defaultFreeMin(n.o.Dir)/2), n.store.FreeSpace()
 	if freeSpace.Alarm && freeSpace.Free+size > freeSpace.Min+size/4 && n.store.Stats().CopyBytes < size {
 		n.p.releaseReserve()
 	}

@@ -107,7 +107,7 @@ func TestWhenANodeSendsBodies(t *testing.T) {
 	} {
 		n := &Node{o: &Options{Bodies: !c.off, StreamBytes: 1000}, replicated: &replicatedLog{}}
 		n.bodies = &bodyLink{bodies: &bodies{store: &bodyStore{bytes: c.kept}}}
-		n.replicated.admission.fullest.Store(&memberFreeSpace{Room: logstore.Room{Free: c.free, Min: 100 << 20}})
+		n.replicated.admission.fullest.Store(&memberFreeSpace{FreeSpace: logstore.FreeSpace{Free: c.free, Min: 100 << 20}})
 		if n.sendsBodies() != c.want {
 			t.Errorf("%s: want %v", c.name, c.want)
 		}

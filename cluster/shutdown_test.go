@@ -38,7 +38,7 @@ func TestAPeerDoesNotWaitForEverForAServerThatHangs(t *testing.T) {
 	p.b.srv.SetLoggerV2(log, false, false, false)
 	p.b.shutdown.limit.Store(int64(100 * time.Millisecond))
 	p.b.fail("a write has failed")
-	if err := p.AwaitRoom(limited(t)); !errors.Is(err, ErrServerHangs) {
+	if err := p.AwaitDiskSpace(limited(t)); !errors.Is(err, ErrServerHangs) {
 		t.Errorf("waiting for room ended with %v", err)
 	}
 	if err := p.Close(); !errors.Is(err, ErrServerHangs) {

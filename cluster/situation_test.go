@@ -25,7 +25,7 @@ func calmScene() *scene {
 	}}
 	for _, name := range []string{"a", "b", "c"} {
 		p := peerState{Member: Member{Name: name, Server: name, Epoch: 1, Live: true}}
-		p.beat = beat{Node: name, Epoch: 1, Disk: logstore.Room{Free: 1000, Min: 100}}
+		p.beat = beat{Node: name, Epoch: 1, Disk: logstore.FreeSpace{Free: 1000, Min: 100}}
 		s.peers = append(s.peers, p)
 	}
 	s.a, s.b, s.c = &s.peers[0], &s.peers[1], &s.peers[2]
@@ -64,8 +64,8 @@ func (s *scene) decisions() string {
 	say(len(f.lost) > 0, "lost [%s]", servers(f.lost))
 	say(s.isStranded(s.stuck), "is stranded")
 	say(len(s.fenced()) > 0, "fences %v", s.fenced())
-	rooms, _ := s.rooms(s.a.beat.Disk)
-	say(rooms[0].node != "a", "%s is fullest", rooms[0].node)
+	disks, _ := s.disks(s.a.beat.Disk)
+	say(disks[0].node != "a", "%s is fullest", disks[0].node)
 	say(len(s.hungWarnings()) > 0, "%d hung", len(s.hungWarnings()))
 	return strings.Join(all, "; ")
 }

@@ -37,7 +37,7 @@ type MemberStatus struct {
 	ClockMillis  int64  `json:"clock_offset_ms"` // how far the member's clock is ahead of the majority's
 	LogFormat    int    `json:"log_format"`      // highest supported version
 	// Disk is as of the member's last heartbeat. A member of an older release does not report it.
-	Disk logstore.Room `json:"disk,omitzero"`
+	Disk logstore.FreeSpace `json:"disk,omitzero"`
 	// Phase is set for a live member that is not serving clients. It is "starting" while a restarted
 	// process has not joined yet, and "stopping" during a clean shutdown.
 	Phase string `json:"phase,omitempty"`
@@ -127,8 +127,8 @@ func (n *Node) memberStatuses() (all []MemberStatus) {
 	return all
 }
 
-// Figures holds a node's cluster metrics.
-type Figures struct {
+// Stats holds a node's cluster metrics.
+type Stats struct {
 	Live        int64 // members that have neither left nor expired
 	Tolerates   int64 // a recent value of Tolerance.Failures
 	Leads       bool
@@ -154,10 +154,10 @@ type Figures struct {
 	Members int64 // including stopped and expired members
 }
 
-func (n *Node) Figures() Figures {
+func (n *Node) Stats() Stats {
 	_, pending := n.store.Following()
 	r := n.replicated
-	f := Figures{
+	f := Stats{
 		Live: int64(len(n.Live())), Leads: n.Leads(), Available: n.store.Available() == nil, Last: r.last.Load(), Pending: int64(pending), Need: n.need(),
 		Resent: r.out.resent.Load(), Refused: r.refused.Load(), OrderBytes: n.streamBytes.Load(),
 	}

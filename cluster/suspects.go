@@ -4,30 +4,30 @@ import (
 	"slices"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/offers"
+	"github.com/polylog-broker/polylog/internal/provisional"
 )
 
-// revokeAfter is how long a member may be silent before its offers (dispatched but undelivered
-// messages) are revoked. By then it has stalled for at least offers.StaleAfter, so it notices the
-// stall before delivering any of them.
-const revokeAfter = offers.StaleAfter + beatEvery
+// revokeAfter is how long a member may be silent before its provisional claims (dispatched but
+// undelivered messages) are revoked. By then it has stalled for at least provisional.StaleAfter, so
+// it notices the stall before delivering any of them.
+const revokeAfter = provisional.StaleAfter + beatEvery
 
-// Offers returns the gate whose reports are sent with this node's heartbeats, and a function that
-// lists the members whose provisional claims should be revoked. The node's queues use both.
-func (n *Node) Offers() (*offers.Gate, func() []offers.Suspect) {
-	return &n.view.gate, func() []offers.Suspect { return n.situation(time.Now()).suspects() }
+// Provisional returns the gate whose reports are sent with this node's heartbeats, and a function
+// that lists the members whose provisional claims should be revoked. The node's queues use both.
+func (n *Node) Provisional() (*provisional.Gate, func() []provisional.Suspect) {
+	return &n.view.gate, func() []provisional.Suspect { return n.situation(time.Now()).suspects() }
 }
 
-// suspects returns the members whose offers may have to be revoked. It omits members without a
-// report, such as those of release 0.7.0. They keep their claims until they expire.
-func (s situation) suspects() (all []offers.Suspect) {
+// suspects returns the members whose provisional claims may have to be revoked. It omits members
+// without a report, such as those of release 0.7.0. They keep their claims until they expire.
+func (s situation) suspects() (all []provisional.Suspect) {
 	silent := s.silent()
 	for _, p := range s.peers {
 		if !p.Live || p.Name == s.self.Node || p.reportEpoch != p.Epoch {
 			continue
 		}
 		if hasFailed := s.hasFailed(p); hasFailed || slices.Contains(silent, p.Name) {
-			all = append(all, offers.Suspect{Node: p.Name, Epoch: p.Epoch, Report: p.report, HasFailed: hasFailed})
+			all = append(all, provisional.Suspect{Node: p.Name, Epoch: p.Epoch, Report: p.report, HasFailed: hasFailed})
 		}
 	}
 	return all

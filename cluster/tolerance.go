@@ -130,7 +130,7 @@ func holdersOf(stream *jetstream.StreamInfo, members []MemberStatus) []string {
 	return holders
 }
 
-// watchHealth keeps Figures.Tolerates, Replication and the warning about copies up to date,
+// watchHealth keeps Stats.Tolerates, Replication and the warning about copies up to date,
 // because their callers must not wait for the stream.
 func (n *Node) watchHealth() {
 	note := func() {

@@ -67,10 +67,10 @@ func TestANodeThatShutsDownOrStartsDoesNotCount(t *testing.T) {
 	c.goneAfter = time.Minute
 	c.start()
 	first, last := c.nodes[0].n, c.nodes[2].n
-	seed.Await(t, "a tolerated failure", func() bool { return first.Figures().Tolerates == 1 })
+	seed.Await(t, "a tolerated failure", func() bool { return first.Stats().Tolerates == 1 })
 	must(t, last.Withdraw(t.Context()))
 	seed.Await(t, "the end of the tolerance", func() bool {
-		return first.Figures().Tolerates == 0 && first.memberStatuses()[2].Phase == "stopping"
+		return first.Stats().Tolerates == 0 && first.memberStatuses()[2].Phase == "stopping"
 	})
 	seed.Await(t, "the beat of a new process", func() bool {
 		first.receiveHeartbeat(&beat{Node: c.nodes[1].name})

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/offers"
+	"github.com/polylog-broker/polylog/internal/provisional"
 	"github.com/polylog-broker/polylog/logstore"
 )
 
@@ -15,7 +15,7 @@ import (
 // data. Decisions are made from a snapshot of it, called a situation.
 type clusterView struct {
 	self string
-	gate offers.Gate // has its own lock
+	gate provisional.Gate // has its own lock
 
 	mu       sync.Mutex
 	own      uint64 // this node's epoch; 0 before joining
@@ -40,8 +40,8 @@ type contact struct {
 	advanced time.Time // when the node last made progress or was caught up
 	lagMeter lagMeter
 
-	report      offers.Report // latest report; kept while the node restarts
-	reportEpoch uint64        // epoch of report, or 0
+	report      provisional.Report // latest report; kept while the node restarts
+	reportEpoch uint64             // epoch of report, or 0
 
 	ended    time.Time // when the node's process was seen to exit (ended.go)
 	declared uint64    // the node's last epoch that this node has expired

@@ -66,7 +66,7 @@ const warningLife = 15 * time.Minute
 // Warnings returns the non-fatal problems that the operator should fix.
 func (n *Node) Warnings() []string {
 	s := n.situation(time.Now())
-	return slices.Concat(s.hungWarnings(), s.diskWarnings(n.store.Room()), n.setupWarnings(s))
+	return slices.Concat(s.hungWarnings(), s.diskWarnings(n.store.FreeSpace()), n.setupWarnings(s))
 }
 
 // SetupWarnings is like Warnings, but omits hung disks, full disks and damage.

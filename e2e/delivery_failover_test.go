@@ -82,7 +82,7 @@ func TestMessagesDoNotWaitForAKilledNode(t *testing.T) {
 	f.consume(f.victim, "events", false)
 	f.consume(f.victim, "jobs", false)
 	jobs, mails := f.consume(f.healthy, "jobs", false), f.consume(f.victim, "mails", true)
-	time.Sleep(time.Second) // dealing begins
+	time.Sleep(time.Second) // dispatch on append begins
 	f.publish("mails", 0, 5)
 	f.expect(mails, 0, 5, true)
 	must(t, f.victim.Kill())
@@ -110,7 +110,7 @@ func TestAStalledNodeKeepsOnlyItsRunningJobs(t *testing.T) {
 			f := newFailover(t)
 			stalled := f.consume(f.victim, "events", false)
 			f.consume(f.victim, "jobs", false)
-			time.Sleep(time.Second) // dealing begins
+			time.Sleep(time.Second) // dispatch on append begins
 			f.publish("events", 0, 1)
 			running := client.Next(t, stalled)
 			events, jobs := f.consume(f.healthy, "events", false), f.consume(f.healthy, "jobs", false)
@@ -149,7 +149,7 @@ func TestAnAckAfterARevocationIsNotConfirmed(t *testing.T) {
 	must(t, err)
 	link, err := session.NewReceiver(t.Context(), "/queues/mails", &amqp10.ReceiverOptions{SettlementMode: amqp10.ReceiverSettleModeSecond.Ptr()})
 	must(t, err)
-	// The next sweep marks the queue of an AMQP 1.0 receiver, which interrupts dealing for 300 ms.
+	// The next sweep marks the queue of an AMQP 1.0 receiver, which interrupts dispatch on append for 300 ms.
 	time.Sleep(3 * time.Second)
 	var heals []func()
 	for _, other := range f.nodes {

@@ -97,7 +97,7 @@ func upgradeAndRollBackTwice(t *testing.T, release string) {
 	load.Check(t, u.Nodes[1])
 }
 
-// awaitDealing returns when a message has been dealt, and leaves its consumer with a publisher.
+// awaitDealing returns when a message has been assigned, and leaves its consumer with a publisher.
 func awaitDealing(t *testing.T, c *harness.Cluster) {
 	ch := client.OpenChannel(t, client.DialAMQP(t, c.Nodes[1]))
 	client.Declare(t, ch, "dealt", nil)

@@ -301,8 +301,8 @@ func (s *segmentScan) checkBatches(e *segment.Entry) {
 			}
 			continue // the records were read for the first shard
 		}
-		if o.Batch.IsStub() {
-			if !s.g.header.Stubs && s.g.headErr == nil {
+		if o.Batch.IsRemoteRef() {
+			if !s.g.header.RemoteRefs && s.g.headErr == nil {
 				r.problem(s.g.name, int64(e.Pos), "shard %d has a stub in a file of format version %d", o.Shard, s.g.header.Version())
 			}
 			continue

@@ -44,10 +44,10 @@ func TestCheckHoldsTheNewestCheckpointToTheLog(t *testing.T) {
 				t.Errorf("problems are %v", r.Problems)
 			}
 			// Where there is another of the same entry, there is no log between them.
-			twin := checkpointID{newest.seq, newest.copy + 1}
-			putCheckpoint(t, disk, twin, mustState(t, l.disk, newest))
+			proxyQueue := checkpointID{newest.seq, newest.copy + 1}
+			putCheckpoint(t, disk, proxyQueue, mustState(t, l.disk, newest))
 			r = mustCheck(t, disk)
-			if r.OK() || r.Problems[0].File != checkpointName(twin) || !strings.Contains(r.Problems[0].What, "for the same entry") {
+			if r.OK() || r.Problems[0].File != checkpointName(proxyQueue) || !strings.Contains(r.Problems[0].What, "for the same entry") {
 				t.Errorf("problems are %v", r.Problems)
 			}
 		})

@@ -139,7 +139,7 @@ func TestTheLentReserveDoesNotEndTheDiskAlarm(t *testing.T) {
 				time.Sleep(time.Millisecond)
 			}
 		}
-		if freeSpace := s.Room(); !freeSpace.Alarm {
+		if freeSpace := s.FreeSpace(); !freeSpace.Alarm {
 			t.Errorf("the alarm has ended with %d bytes", freeSpace.Free)
 		}
 		return nil
@@ -149,7 +149,7 @@ func TestTheLentReserveDoesNotEndTheDiskAlarm(t *testing.T) {
 	m.fillDisk()
 	await(t, func() bool {
 		m.disk.SetCapacity(m.disk.Used())
-		return m.s.Room().Alarm
+		return m.s.FreeSpace().Alarm
 	})
 	store.Store(m.s)
 	mustCommit(t, m.s, TrimBefore(m.busy, mixedRecords))

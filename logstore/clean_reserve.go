@@ -39,7 +39,7 @@ func (r *cleaningReserve) adjust() {
 	if !disk.isKnown || s.opts.Offline { // offline tools do not know the configured limits
 		return
 	}
-	held, margin := r.held(), s.Room().Min
+	held, margin := r.held(), s.FreeSpace().Min
 	freeSpace := max(0, held+disk.free-margin-margin/alarmSlack)
 	want := r.needed(freeSpace)
 	if want < held/2 {

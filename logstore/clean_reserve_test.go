@@ -85,7 +85,7 @@ func TestARewriteInTheReserveDoesNotWaitForLaterTransactions(t *testing.T) {
 		lent atomic.Bool
 		acks sync.WaitGroup
 	)
-	ack := Txn{Wait: Relaxed, MakesRoom: true, Do: []Op{Put("ack", make([]byte, 200))}}
+	ack := Txn{Wait: Relaxed, FreesSpace: true, Do: []Op{Put("ack", make([]byte, 200))}}
 	s = openMem(t, vfs.NewFault(disk, func(op vfs.Op) error {
 		if op.Kind != vfs.OpRemove || !strings.HasSuffix(op.Name, cleaningReserveName) ||
 			!bytes.Contains(debug.Stack(), []byte("lend")) || lent.Swap(true) {

@@ -230,8 +230,8 @@ func FuzzDecodeProposal(f *testing.F) {
 	for _, t := range everyTxn() {
 		f.Add(encodeProposal(nil, ProposalID{Writer: 0x1122334455667788, Number: 9}, &t))
 	}
-	f.Add(encodeProposal(nil, ProposalID{}, &Txn{Do: []Op{Remove("k")}, Deal: []Shard{1, 300}, dealAt: -5}))
-	f.Add(encodeProposal(nil, ProposalID{}, sampleSlide()))
+	f.Add(encodeProposal(nil, ProposalID{}, &Txn{Do: []Op{Remove("k")}, Assign: []Shard{1, 300}, assignAt: -5}))
+	f.Add(encodeProposal(nil, ProposalID{}, sampleRangeClaim()))
 	f.Add([]byte{})
 	f.Add([]byte{2, 1, 2, 3})
 	f.Fuzz(func(t *testing.T, b []byte) {

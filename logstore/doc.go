@@ -12,7 +12,7 @@
 //   - The same transactions in the same order lead to the same state (Hash), whether the store
 //     orders them itself or follows a replicated log (Sequencer).
 //   - Every record that has not been deleted is in a local segment, or in a bucket object to which
-//     the log holds a reference (a manifest entry or a stub).
+//     the log holds a reference (a manifest entry or a remote reference).
 //   - Corruption on disk is either repaired without loss or reported with its file and position.
 //
 // The package has no concept of topics, queues or consumer groups. The view layer builds them from
@@ -25,7 +25,7 @@
 //	local.go, writer.go       ordering and writing
 //	writer_sync.go            sharing fsyncs
 //	follow.go, stage.go       following a replicated log
-//	deal.go                   dispatching offsets to consumers with credit
+//	assign.go                 dispatching offsets to consumers with credit
 //	locate.go, read.go        reading
 //	recover.go                crash recovery
 //	clean.go, free_space.go         reclaiming disk space, and the disk alarm
@@ -33,7 +33,7 @@
 //	snapshot.go, restore.go   copying a store
 //	offload.go, manifest.go   offloading records to a bucket
 //	local_start.go, remote.go      dropping their local copies, and reading them back
-//	pack.go, stub.go          writing records straight to the bucket, and reading those
+//	pack.go, remoteref.go          writing records straight to the bucket, and reading those
 //
 // docs/internals/log-format.md describes the files. The packages segment and record encode them,
 // and vfs is the file system.

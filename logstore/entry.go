@@ -101,7 +101,7 @@ func locOf(sh Shard, base int64, b record.Batch, pos uint32) segment.Loc {
 	l := segment.Loc{
 		Shard: uint64(sh), Base: base, MaxTime: b.MaxTimestamp(), Pos: pos, Size: uint32(b.Len()), Span: uint32(b.LastOffsetDelta()) + 1,
 	}
-	if b.IsStub() {
+	if b.IsRemoteRef() {
 		l.Packed = b.Ref().Size
 	}
 	return l

@@ -42,8 +42,8 @@ type erasePass struct {
 }
 
 type eraseStatus struct {
-	until    time.Time // start of the last complete pass, or the time of Open
-	obstacle error
+	until   time.Time // start of the last complete pass, or the time of Open
+	blocker error
 }
 
 var errEraseIsSlow = errors.New("rewriting the segments takes too long")
@@ -56,7 +56,7 @@ func (s *Store) ErasureOverdue() error {
 	if s.opts.EraseAfter <= 0 || time.Since(status.until) <= s.opts.EraseAfter {
 		return nil
 	}
-	return cmp.Or(s.Failure(), status.obstacle, errEraseIsSlow)
+	return cmp.Or(s.Failure(), status.blocker, errEraseIsSlow)
 }
 
 func (e *eraser) init(c *cleaner) {
@@ -81,8 +81,8 @@ func (e *eraser) step(now time.Time) {
 		return
 	}
 	if p.seq != e.doneSeq {
-		if obstacle := e.advance(p); obstacle != nil {
-			e.status.Store(&eraseStatus{e.status.Load().until, obstacle})
+		if blocker := e.advance(p); blocker != nil {
+			e.status.Store(&eraseStatus{e.status.Load().until, blocker})
 			return
 		}
 	}
@@ -122,7 +122,7 @@ func (e *eraser) advance(p *erasePass) error {
 	err := cmp.Or(p.failed, e.checkRemoved())
 	if p.failed != nil {
 		if e.doneSeq == 0 { // the deletions before Open may be of any age
-			e.status.Store(&eraseStatus{obstacle: err})
+			e.status.Store(&eraseStatus{blocker: err})
 		}
 		p.next, p.failed = 0, nil
 		p.retryAt = time.Now().Add(max(eraseRetry, s.opts.EraseAfter/100)) // a retry reads all indexes

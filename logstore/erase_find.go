@@ -46,7 +46,7 @@ func holdsDeletedRecords(f cachedReader, u *batchUses) (holds bool, stuck error)
 	for uses := range byBatch(u.list) {
 		l := &uses[0].Loc
 		runs, live := u.liveIn(uses)
-		if live == int64(l.Span) || isStub(*l) {
+		if live == int64(l.Span) || isRemoteRef(*l) {
 			continue
 		}
 		batch, err := t.read(f, l)

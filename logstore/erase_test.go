@@ -114,7 +114,7 @@ func TestErasureCoversFilesThatWereRewrittenWithoutIt(t *testing.T) {
 
 func TestAMissedErasureIsReportedAndMadeUp(t *testing.T) {
 	t.Parallel()
-	for _, obstacle := range []string{"rewrite", "removed", "checkpoints", "snapshot"} {
+	for _, blocker := range []string{"rewrite", "removed", "checkpoints", "snapshot"} {
 		synctest.Test(t, func(t *testing.T) {
 			var isBroken atomic.Bool
 			m := vfs.NewMem()
@@ -124,7 +124,7 @@ func TestAMissedErasureIsReportedAndMadeUp(t *testing.T) {
 					"removed":     op.Kind == vfs.OpRemove && isSegment(op),
 					"checkpoints": op.Kind == vfs.OpCreate && strings.Contains(op.Name, ".ckpt"),
 				}
-				if isBroken.Load() && fails[obstacle] {
+				if isBroken.Load() && fails[blocker] {
 					return syscall.EIO
 				}
 				return nil
@@ -135,7 +135,7 @@ func TestAMissedErasureIsReportedAndMadeUp(t *testing.T) {
 			mustCommit(t, s, AppendBatch(sh, batchOf(1, "<secret>", "kept")))
 			isBroken.Store(true)
 			mend := func() { isBroken.Store(false) }
-			if obstacle == "snapshot" {
+			if blocker == "snapshot" {
 				snapshot, err := s.Snapshot(t.Context())
 				if err != nil {
 					t.Fatal(err)
@@ -144,13 +144,13 @@ func TestAMissedErasureIsReportedAndMadeUp(t *testing.T) {
 			}
 			mustCommit(t, s, TrimBefore(sh, 1))
 			time.Sleep(eraseDeadline + 2*time.Second)
-			if err := s.ErasureOverdue(); err == nil || !strings.Contains(err.Error(), obstacle) {
-				t.Errorf("%s: the cause is %v", obstacle, err)
+			if err := s.ErasureOverdue(); err == nil || !strings.Contains(err.Error(), blocker) {
+				t.Errorf("%s: the cause is %v", blocker, err)
 			}
 			mend()
 			time.Sleep(skipFor + eraseDeadline)
 			if err := s.ErasureOverdue(); err != nil || isOnDisk(t, m, "<secret>") {
-				t.Errorf("%s: the record is not erased afterwards: %v", obstacle, err)
+				t.Errorf("%s: the record is not erased afterwards: %v", blocker, err)
 			}
 		})
 	}

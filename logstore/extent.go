@@ -42,7 +42,7 @@ func (s *Store) Locate(sh Shard, from int64, limit int, buf *Buffer) *Extent {
 		return nil
 	}
 	for i := range buf.items {
-		if !buf.items[i].whole || isStub(buf.items[i].Loc) {
+		if !buf.items[i].whole || isRemoteRef(buf.items[i].Loc) {
 			return nil
 		}
 		piece = max(piece, int(buf.items[i].Size))

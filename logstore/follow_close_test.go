@@ -16,7 +16,7 @@ func TestAFollowerThatClosesOnAFullDiskSkipsNoTransaction(t *testing.T) {
 	disk.SetCapacity(disk.Used())
 	before := o.count
 	o.deliver(proposalOf(AppendBatch(1, batchOf(1, strings.Repeat("x", minSegmentBytes)))), proposalOf(AppendBatch(1, batchOf(2, "small"))))
-	await(t, o.s.WaitsForRoom)
+	await(t, o.s.WaitsForSpace)
 	o.s.Close() // its last checkpoint may find no room
 	disk.SetCapacity(-1)
 	s := openMem(t, disk)

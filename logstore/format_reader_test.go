@@ -131,8 +131,8 @@ func tellOp(before []byte, meta, batches *fields, at func() int, locs *[]readerL
 			binary.BigEndian.PutUint64(batch, base)
 		}
 		words, span, newest := tellBatch(batch, int64(base), sum)
-		stub, packed := tellStub(batch)
-		words += stub
+		remoteRef, packed := tellRemoteRef(batch)
+		words += remoteRef
 		*locs = append(*locs, readerLoc{shard, uint64(pos), size, uint64(span), int64(base), newest, packed})
 		for len(meta.b) > 0 && meta.b[0] == 8 {
 			meta.u8()
@@ -208,8 +208,8 @@ func tellBatch(b []byte, base int64, sum uint32) (words string, span, newest int
 	return words, span, newest
 }
 
-// tellStub reads the payload of a batch if it is a stub, and returns the original's length.
-func tellStub(b []byte) (words string, length uint64) {
+// tellStub reads the payload of a batch if it is a remote reference, and returns the original's length.
+func tellRemoteRef(b []byte) (words string, length uint64) {
 	if b[22]&7 != 7 {
 		return "", 0
 	}

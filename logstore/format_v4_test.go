@@ -18,7 +18,7 @@ const (
 	goldenPack  = "id/packs/7/1-A"
 )
 
-// makeGoldenV4 returns the files of a log with stubs, and their pack under the name "pack".
+// makeGoldenV4 returns the files of a log with remote references, and their pack under the name "pack".
 func makeGoldenV4(t *testing.T) map[string][]byte {
 	p := pack{batches: []*packedBatch{
 		{shard: 1, batch: batchOf(1, strings.Repeat("a", 100), "b")},
@@ -30,7 +30,7 @@ func makeGoldenV4(t *testing.T) map[string][]byte {
 	s := openMem(t, disk, onlyOwnCheckpoints, func(o *Options) { o.salt = func() uint32 { return 0xb0a710ad } })
 	ops := []Op{AppendBatch(1, batchOf(0, "local"))}
 	for _, b := range p.batches {
-		ops = append(ops, AppendBatch(b.shard, b.batch.Stub(b.ref)))
+		ops = append(ops, AppendBatch(b.shard, b.batch.RemoteRef(b.ref)))
 	}
 	mustCommit(t, s, CreateShard("a"), CreateShard("b"))
 	_, err := s.commit(t.Context(), Txn{Do: append(ops, ShareBatch(1, machine.ChangeOf(&ops[3]).Batch))})
@@ -83,7 +83,7 @@ func TestDirectoryOfVersion4OpensAndReads(t *testing.T) {
 	}
 }
 
-func TestCheckFindsAStubInAFileOfVersion3(t *testing.T) {
+func TestCheckFindsARemoteRefInAFileOfVersion3(t *testing.T) {
 	t.Parallel()
 	files, name := readGolden(t, formatV4Dir), segmentName(2, 0)
 	if r := mustCheck(t, diskWith(t, files)); !r.OK() {
@@ -98,11 +98,11 @@ func TestCheckFindsAStubInAFileOfVersion3(t *testing.T) {
 }
 
 // An older node stops at an unknown version. It would skip a known one with an unknown codec.
-func TestOnlyAProposalOfVersion3HasStubs(t *testing.T) {
+func TestOnlyAProposalOfVersion3HasRemoteRefs(t *testing.T) {
 	t.Parallel()
 	b := &packedBatch{batch: batchOf(1, "x")}
 	(&pack{batches: []*packedBatch{b}}).layOut(goldenPack)
-	proposal := encodeProposal(nil, ProposalID{}, &Txn{Do: ops(AppendBatch(1, b.batch.Stub(b.ref)))})
+	proposal := encodeProposal(nil, ProposalID{}, &Txn{Do: ops(AppendBatch(1, b.batch.RemoteRef(b.ref)))})
 	if _, txn, err := decodeProposal(proposal); VersionOf(proposal) != 3 || err != nil || txn.change(0).Batch.Ref() != b.ref {
 		t.Fatalf("version %d: %v", VersionOf(proposal), err)
 	}

@@ -20,8 +20,8 @@ const freeSpaceInterval = 50 * time.Millisecond
 // The alarm clears once free space exceeds its limit by 1/alarmSlack.
 const alarmSlack = 16
 
-// Room describes a disk's free space and alarm state.
-type Room struct {
+// FreeSpace describes a disk's free space and alarm state.
+type FreeSpace struct {
 	Free int64 `json:"free_bytes"`
 	// Min is the alarm threshold: Options.FreeMin plus the size of a checkpoint, or 0 if disabled.
 	Min int64 `json:"free_min_bytes"`
@@ -31,7 +31,7 @@ type Room struct {
 
 // Refusal returns the *DiskFullError for a transaction that adds records, or nil if the disk takes
 // them. A transaction that moves records may use a quarter of the margin. where names the disk.
-func (r Room) Refusal(where string, moves bool) error {
+func (r FreeSpace) Refusal(where string, moves bool) error {
 	if !r.Alarm || moves && r.Free >= r.Min-r.Min/4 {
 		return nil
 	}
@@ -41,19 +41,19 @@ func (r Room) Refusal(where string, moves bool) error {
 
 // freeSpaceWatch holds the latest free space measurement, and pending requests to reclaim space.
 type freeSpaceWatch struct {
-	last atomic.Pointer[Room] // nil without Options.FreeMin
+	last atomic.Pointer[FreeSpace] // nil without Options.FreeMin
 	// sealWanted asks the ordering goroutine to end the active segment.
 	sealWanted atomic.Bool
 	// reclaimUntil is the Unix time up to which the cleaner works as on a nearly full disk.
 	reclaimUntil atomic.Int64
 }
 
-// Room returns the state of the store's disk.
-func (s *Store) Room() Room {
+// FreeSpace returns the state of the store's disk.
+func (s *Store) FreeSpace() FreeSpace {
 	if r := s.freeSpace.last.Load(); r != nil {
 		return *r
 	}
-	return Room{Free: s.space().free}
+	return FreeSpace{Free: s.space().free}
 }
 
 // alarmed reports whether the store's own disk alarm is set.
@@ -80,7 +80,7 @@ func (s *Store) admit(ctx context.Context, r *request) error {
 	if freeSpace == nil || !freeSpace.Alarm && s.follower == nil || r.freesSpace() || r.txn.batches() == 0 {
 		return nil
 	}
-	moves := r.txn.Moves || r.txn.MakesRoom
+	moves := r.txn.Moves || r.txn.FreesSpace
 	if s.follower != nil {
 		return s.follower.seq.Admit(ctx, r.size, moves)
 	}
@@ -119,7 +119,7 @@ func (s *Store) measureFreeSpace() {
 		free = min(free, last.Free) // do not count space lent to a rewrite as free
 	}
 	was := s.alarmed()
-	r := Room{Free: free, Min: s.opts.FreeMin + s.stats.checkpointBytes.Load()}
+	r := FreeSpace{Free: free, Min: s.opts.FreeMin + s.stats.checkpointBytes.Load()}
 	r.Alarm = free < r.Min || was && free < r.Min+r.Min/alarmSlack
 	s.freeSpace.last.Store(&r)
 	switch {

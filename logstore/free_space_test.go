@@ -36,7 +36,7 @@ func TestTheDiskAlarmKeepsItsMarginAndEndsWhenRecordsAreDeleted(t *testing.T) {
 			t.Fatalf("the alarm came after %d records, with %d bytes free", live, disk-m.Used())
 		}
 		// The last measurement may have seen a copy.
-		await(t, func() bool { return s.Room().Free == disk-m.Used() })
+		await(t, func() bool { return s.FreeSpace().Free == disk-m.Used() })
 		move := publish
 		move.Moves = true
 		if refused(move) {
@@ -47,7 +47,7 @@ func TestTheDiskAlarmKeepsItsMarginAndEndsWhenRecordsAreDeleted(t *testing.T) {
 		await(t, func() bool { return !refused(publish) })
 		for !refused(publish) {
 			if disk-m.Used() < margin { // the next measurement may take a moment
-				await(t, func() bool { return s.Room().Alarm || disk-m.Used() >= margin })
+				await(t, func() bool { return s.FreeSpace().Alarm || disk-m.Used() >= margin })
 			}
 		}
 		expectMargin()
@@ -67,7 +67,7 @@ func TestAStartUnderTheDiskAlarmServesAllButPublishers(t *testing.T) {
 	if _, err := s.Commit(t.Context(), claim); !errors.As(err, new(*DiskFullError)) || !s.Stats().DiskFull {
 		t.Errorf("a publish gave %v", err)
 	}
-	claim.MakesRoom = true
+	claim.FreesSpace = true
 	if _, err := s.Commit(t.Context(), claim); err != nil {
 		t.Errorf("a claim gave %v", err)
 	}
@@ -104,7 +104,7 @@ func TestAnIdleStoreMeasuresItsDiskRarelyUntilItIsWritten(t *testing.T) {
 			m.SetCapacity(capacity)
 			time.Sleep(d)
 			synctest.Wait()
-			return s.Room().Free == capacity-m.Used()
+			return s.FreeSpace().Free == capacity-m.Used()
 		}
 		time.Sleep(40 * tick.Idle)
 		synctest.Wait()

@@ -16,21 +16,21 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-// twin is a Sequencer that feeds two stores, and lets each fetch batches from the other.
-type twin struct {
+// proxyQueue is a Sequencer that feeds two stores, and lets each fetch batches from the other.
+type proxyQueue struct {
 	WithoutPeers
-	*twinOrder
+	*proxyQueueOrder
 	index int
 }
 
-type twinOrder struct {
+type proxyQueueOrder struct {
 	proposals [2]chan []byte
 	stores    [2]atomic.Pointer[Store]
 	turn      chan struct{}
 	stagers   [2]*testStager
 }
 
-func (o twin) Propose(_ context.Context, p []byte) error {
+func (o proxyQueue) Propose(_ context.Context, p []byte) error {
 	o.turn <- struct{}{}
 	defer func() { <-o.turn }()
 	for _, c := range o.proposals {
@@ -39,7 +39,7 @@ func (o twin) Propose(_ context.Context, p []byte) error {
 	return nil
 }
 
-func (o twin) Follow(ctx context.Context, after uint64, deliver func(uint64, []byte) error) error {
+func (o proxyQueue) Follow(ctx context.Context, after uint64, deliver func(uint64, []byte) error) error {
 	for {
 		select {
 		case <-ctx.Done():
@@ -54,32 +54,35 @@ func (o twin) Follow(ctx context.Context, after uint64, deliver func(uint64, []b
 	}
 }
 
-func (o twin) Attach(s *Store) error { o.stores[o.index].Store(s); return o.stagers[o.index].attach(s) }
-func (o twin) Staged() Place         { return o.stagers[o.index].current() }
-func (o twin) Available() error      { return nil }
+func (o proxyQueue) Attach(s *Store) error {
+	o.stores[o.index].Store(s)
+	return o.stagers[o.index].attach(s)
+}
+func (o proxyQueue) Staged() Place    { return o.stagers[o.index].current() }
+func (o proxyQueue) Available() error { return nil }
 
-func (o twin) FetchBatch(_ context.Context, sh Shard, base int64, since uint64) ([]byte, uint64, error) {
+func (o proxyQueue) FetchBatch(_ context.Context, sh Shard, base int64, since uint64) ([]byte, uint64, error) {
 	return o.stores[1-o.index].Load().StoredBatch(sh, base, since)
 }
 
-// twins are two equal stores with two shards, which share every third batch.
-type twins struct {
+// proxyQueues are two equal stores with two shards, which share every third batch.
+type proxyQueues struct {
 	t      *testing.T
 	disks  [2]*vfs.Mem
 	stores [2]*Store
 	shards [2]Shard
 }
 
-func newTwins(t *testing.T, change ...func(*Options)) *twins {
-	return newStagingTwins(t, [2]*testStager{}, change...)
+func newProxyQueues(t *testing.T, change ...func(*Options)) *proxyQueues {
+	return newStagingProxyQueues(t, [2]*testStager{}, change...)
 }
 
-func newStagingTwins(t *testing.T, stagers [2]*testStager, change ...func(*Options)) *twins {
-	w, order := &twins{t: t}, &twinOrder{turn: make(chan struct{}, 1), stagers: stagers}
+func newStagingProxyQueues(t *testing.T, stagers [2]*testStager, change ...func(*Options)) *proxyQueues {
+	w, order := &proxyQueues{t: t}, &proxyQueueOrder{turn: make(chan struct{}, 1), stagers: stagers}
 	order.proposals = [2]chan []byte{make(chan []byte, 4096), make(chan []byte, 4096)}
 	for i := range w.stores {
 		w.disks[i] = vfs.NewMem()
-		w.stores[i] = openMem(t, w.disks[i], append(change, func(o *Options) { o.Sequencer = twin{twinOrder: order, index: i} })...)
+		w.stores[i] = openMem(t, w.disks[i], append(change, func(o *Options) { o.Sequencer = proxyQueue{proxyQueueOrder: order, index: i} })...)
 		t.Cleanup(func() { w.stores[i].Close() })
 	}
 	s := w.stores[0]
@@ -96,7 +99,7 @@ func newStagingTwins(t *testing.T, stagers [2]*testStager, change ...func(*Optio
 	return w
 }
 
-func (w *twins) settle() {
+func (w *proxyQueues) settle() {
 	for _, s := range w.stores {
 		if err := s.CatchUp(context.Background()); err != nil {
 			w.t.Fatal(err)
@@ -105,7 +108,7 @@ func (w *twins) settle() {
 }
 
 // expectEqualAndSound reads both stores, closes them and checks their files.
-func (w *twins) expectEqualAndSound() {
+func (w *proxyQueues) expectEqualAndSound() {
 	w.t.Helper()
 	for _, sh := range w.shards {
 		first, _, _ := w.stores[0].Bounds(sh)
@@ -155,7 +158,7 @@ func awaitScrub(t *testing.T, s *Store) {
 
 func TestAReadGetsDamagedRecordsFromAnotherStore(t *testing.T) {
 	t.Parallel()
-	w := newTwins(t)
+	w := newProxyQueues(t)
 	mustCommit(t, w.stores[0], Delete(w.shards[0], Range{From: 60, To: 63})) // the first shard of a shared batch, and half a batch
 	w.settle()
 	for _, text := range []string{"first 0030", "second 0031", "first 0100", "first 0299"} {
@@ -168,7 +171,7 @@ func TestAReadGetsDamagedRecordsFromAnotherStore(t *testing.T) {
 func TestTheScrubHealsAFlippedByteAnywhere(t *testing.T) {
 	t.Parallel()
 	r := seed.Rand(t)
-	w := newTwins(t, scrubbing)
+	w := newProxyQueues(t, scrubbing)
 	for round := range 40 {
 		s, disk := w.stores[round%2], w.disks[round%2]
 		mustCommit(t, s, AppendBatch(w.shards[0], batchOf(1, "more")), Delete(w.shards[0], Range{From: int64(7 * round), To: int64(7*round + 1)}))
@@ -194,7 +197,7 @@ func TestTheScrubHealsAFlippedByteAnywhere(t *testing.T) {
 
 func TestDamageOnAllStoresIsReportedUntilOneIsSound(t *testing.T) {
 	t.Parallel()
-	w := newTwins(t)
+	w := newProxyQueues(t)
 	flipText(t, w.disks[0], "first 0001")
 	flipText(t, w.disks[1], "first 0001")
 	s := w.stores[0]
@@ -251,7 +254,7 @@ func TestABadSectorIsHealed(t *testing.T) {
 	t.Parallel()
 	var f faults
 	first := true
-	w := newTwins(t, func(o *Options) {
+	w := newProxyQueues(t, func(o *Options) {
 		if first {
 			o.FS, first = vfs.NewFault(o.FS, f.hook), false
 		}
@@ -268,7 +271,7 @@ func TestABadSectorIsHealed(t *testing.T) {
 func TestACopyOfADamagedStoreIsRefused(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{"", "first 0100", "first 0299"} { // sound, sealed, open
-		w := newTwins(t)
+		w := newProxyQueues(t)
 		if text != "" {
 			flipText(t, w.disks[0], text)
 		}

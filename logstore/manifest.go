@@ -211,7 +211,7 @@ func (st *state) liveBytesOf(o *RemoteObject) int64 {
 // if an object has a live record, or else that of Commit.
 func (s *Store) ForgetObjects(ctx context.Context, objects []RemoteObject, with Txn) error {
 	st := s.Moment().st
-	t := Txn{Wait: with.Wait, MakesRoom: true}
+	t := Txn{Wait: with.Wait, FreesSpace: true}
 	t.If, t.Do = append(t.If, with.If...), append(t.Do, with.Do...)
 	leaving := map[string]bool{}
 	for _, o := range objects {

@@ -77,7 +77,7 @@ func (s *Store) Offload(ctx context.Context, sh Shard, how Offload) (_ RemoteObj
 	if err := due.awaitTurn(ctx); err != nil {
 		return none, false, err
 	}
-	t := Txn{Do: o.entry(), MakesRoom: true}
+	t := Txn{Do: o.entry(), FreesSpace: true}
 	t.If = append(append(t.If, how.If...), KeyUnchanged(localStartKey(sh), due.localStart))
 	if _, err := s.Commit(ctx, t); err != nil {
 		return none, false, err
@@ -90,7 +90,7 @@ func (s *Store) OffloadBytes() int64 {
 	if s.opts.Memory == nil {
 		return math.MaxInt64
 	}
-	return s.opts.Memory.Figures().Limit / offloadShare
+	return s.opts.Memory.Stats().Limit / offloadShare
 }
 
 // dueRange finds the offsets of the next object, from the indexes. bytes is 0 if too little data is
@@ -121,7 +121,7 @@ func (s *Store) dueRange(ctx context.Context, sh Shard, localStart int64, how Of
 // nil if all are deleted.
 func (s *Store) buildObject(ctx context.Context, sh Shard, r Range, bytes int64) (data []byte, o RemoteObject, err error) {
 	w := object.NewWriter(uint64(sh), r.From, make([]byte, 0, bytes+budget.Small))
-	buf := Buffer{Before: r.To} // reading a stub past the range could cost a request
+	buf := Buffer{Before: r.To} // reading a remote reference past the range could cost a request
 	var batches, values int64
 	for from := r.From; from < r.To; {
 		if err := ctx.Err(); err != nil {

@@ -397,7 +397,7 @@ func TestARepairKeepsTheOffsetsOfAnObject(t *testing.T) {
 func TestReplicasAgreeOnRemoteRecords(t *testing.T) {
 	t.Parallel()
 	b := buckettest.NewMemory()
-	w := newTwins(t, func(o *Options) { o.Bucket = b })
+	w := newProxyQueues(t, func(o *Options) { o.Bucket = b })
 	want := values(t, w.stores[0], w.shards[0], 0, 1<<20)
 	mustOffload(t, w.stores[0], w.shards[0], 300)
 	w.settle()
@@ -419,7 +419,7 @@ func TestReplicasAgreeOnRemoteRecords(t *testing.T) {
 func TestHealingDropsADamagedBatchThatIsInAnObject(t *testing.T) {
 	t.Parallel()
 	b := buckettest.NewMemory()
-	w := newTwins(t, onlyOwnCheckpoints, func(o *Options) { o.Bucket = b })
+	w := newProxyQueues(t, onlyOwnCheckpoints, func(o *Options) { o.Bucket = b })
 	mustOffload(t, w.stores[0], w.shards[0], 10)
 	w.settle()
 	for _, text := range []string{"first 0001", "first 0003", "first 0010"} { // remote, shared, local

@@ -130,7 +130,7 @@ func TestAStoreWithClaimsIsPaced(t *testing.T) {
 			clients.Go(func() {
 				commit(Txn{Do: []Op{AppendBatch(messages, batchOf(1, "m"))}})
 				if syncs := s.stats.syncs.Load(); claimed.Swap(syncs) != syncs {
-					commit(Txn{Do: []Op{AppendBatch(claims, batchOf(1, "c"))}, Wait: Relaxed, MakesRoom: true})
+					commit(Txn{Do: []Op{AppendBatch(claims, batchOf(1, "c"))}, Wait: Relaxed, FreesSpace: true})
 				}
 			})
 		}

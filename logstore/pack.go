@@ -13,9 +13,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore/timing"
 )
 
-// A direct write uploads large batches in a pack, and commits a stub for each. Only the small stubs
-// then pass through the log (docs/internals/direct.md). This file has the writer's side,
-// pack_upload.go makes the packs, and stub.go reads through the stubs.
+// A direct write uploads large batches in a pack, and commits a remote reference for each. Only the
+// small remote references then pass through the log (docs/internals/direct.md). This file has the
+// writer's side, pack_upload.go makes the packs, and remoteref.go reads through the remote
+// references.
 
 // Packing configures direct writes to the bucket.
 type Packing struct {
@@ -24,11 +25,11 @@ type Packing struct {
 	MinBytes int
 	// Linger is how long a pack collects batches. It is 25 ms if it is 0.
 	Linger time.Duration
-	// Obstacle, if set, returns why no pack may be written now. It must not wait. Unlike after a
+	// Blocker, if set, returns why no pack may be written now. It must not wait. Unlike after a
 	// failed upload, packs resume as soon as it returns nil.
-	Obstacle func() error
+	Blocker func() error
 	// Permit is called before each upload. It returns the pack's name prefix, and a condition for
-	// the pack's stubs. The condition must fail before the pack's folder is deleted.
+	// the pack's remote references. The condition must fail before the pack's folder is deleted.
 	Permit func(context.Context) (prefix string, valid Condition, err error)
 }
 
@@ -39,10 +40,10 @@ func (p *Packing) limits() direct.Limits {
 // StartPacking enables uploads in Pack. The store must have a bucket.
 func (s *Store) StartPacking(p Packing) { s.packer.packing.Store(&p) }
 
-// Packed has the stubs for batches that are in the bucket. See Txn.Packed.
+// Packed has the remote references for batches that are in the bucket. See Txn.Packed.
 type Packed struct {
-	stubs map[batchID]record.Batch
-	valid []Condition
+	remoteRefs map[batchID]record.Batch
+	valid      []Condition
 	// logged is the size of a write that was not uploaded. For such a write, Commit only records
 	// the latency.
 	logged int
@@ -50,7 +51,7 @@ type Packed struct {
 
 // Has reports whether a batch is in the pack. A nil Packed has none.
 func (p *Packed) Has(b record.Batch) bool {
-	return p != nil && !b.IsZero() && !p.stubs[idOf(b)].IsZero()
+	return p != nil && !b.IsZero() && !p.remoteRefs[idOf(b)].IsZero()
 }
 
 // batchID identifies a batch by address. The size and CRC guard against reuse of the memory.
@@ -72,9 +73,9 @@ func (s *Store) Pack(ctx context.Context, appends []Op, while ...Condition) *Pac
 }
 
 // PackFrom uploads the batches of a write that are large enough, and waits for the upload. If it
-// does not upload them, it returns no stubs and the reason. Either way, the caller passes the
-// result to Commit as Txn.Packed. Stubs replace the batches only if the conditions hold at commit
-// time.
+// does not upload them, it returns no remote references and the reason. Either way, the caller
+// passes the result to Commit as Txn.Packed. Remote references replace the batches only if the
+// conditions hold at commit time.
 func (s *Store) PackFrom(ctx context.Context, from *direct.Producer, appends []Op, while ...Condition) (*Packed, direct.Way) {
 	var worthy []Op
 	var bytes, messages int
@@ -108,8 +109,9 @@ func (s *Store) PackFrom(ctx context.Context, from *direct.Producer, appends []O
 	return packed, direct.Uploaded
 }
 
-// commitPacked commits the stubs, or the batches themselves if a condition of the pack fails. It
-// does not try again after any other error, because the stubs may have taken effect.
+// commitPacked commits the remote references, or the batches themselves if a condition of the pack
+// fails. It does not try again after any other error, because the remote references may have taken
+// effect.
 func (s *Store) commitPacked(ctx context.Context, t Txn) (Result, error) {
 	began := time.Now()
 	if t.Packed.logged > 0 {
@@ -119,18 +121,18 @@ func (s *Store) commitPacked(ctx context.Context, t Txn) (Result, error) {
 		}
 		return res, err
 	}
-	stubbed, bytes := t, 0
-	stubbed.Do = slices.Clone(t.Do)
+	referenced, bytes := t, 0
+	referenced.Do = slices.Clone(t.Do)
 	for i := range t.Do {
 		if o := t.change(i); t.Packed.Has(o.Batch) {
-			stubbed.change(i).Batch, bytes = t.Packed.stubs[idOf(o.Batch)], bytes+o.Batch.Len()
+			referenced.change(i).Batch, bytes = t.Packed.remoteRefs[idOf(o.Batch)], bytes+o.Batch.Len()
 		}
 	}
 	if bytes > 0 && len(t.If)+len(t.Packed.valid) <= MaxConditions {
-		stubbed.If = slices.Concat(t.If, t.Packed.valid)
-		res, err := s.commit(ctx, stubbed)
+		referenced.If = slices.Concat(t.If, t.Packed.valid)
+		res, err := s.commit(ctx, referenced)
 		if err == nil && s.follower != nil {
-			s.packer.noteStubs(time.Since(began))
+			s.packer.noteRemoteRefs(time.Since(began))
 		}
 		if conflict, is := errors.AsType[*ConflictError](err); !is || conflict.Condition < len(t.If) {
 			return res, err
@@ -140,10 +142,11 @@ func (s *Store) commitPacked(ctx context.Context, t Txn) (Result, error) {
 	return s.commit(ctx, t)
 }
 
-// hasStubs reports whether the transaction appends a stub, and so needs the formats for stubs.
-func (t *Txn) hasStubs() bool {
+// hasRemoteRefs reports whether the transaction appends a remote reference, and so needs the
+// formats for remote references.
+func (t *Txn) hasRemoteRefs() bool {
 	for i := range t.Do {
-		if b := t.change(i).Batch; !b.IsZero() && b.IsStub() {
+		if b := t.change(i).Batch; !b.IsZero() && b.IsRemoteRef() {
 			return true
 		}
 	}

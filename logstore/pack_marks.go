@@ -7,11 +7,11 @@ import (
 	"github.com/polylog-broker/polylog/logstore/internal/machine"
 )
 
-// PackMark says that a shard has stubs for the packs of one folder.
+// PackMark says that a shard has remote references for the packs of one folder.
 type PackMark struct {
 	Shard  Shard
 	Folder string // pack name prefix, including the last slash
-	Range         // from the first stub to the end of the last
+	Range         // from the first remote reference to the end of the last
 	// Dead means that all records of the range are deleted or in objects.
 	Dead bool
 }
@@ -57,9 +57,9 @@ func (s *Store) PackMarks() []PackMark {
 }
 
 // ForgetPackMarks removes the given marks that no live record needs. The errors are those of
-// Commit, with a *ConflictError if a stub was added to a mark concurrently.
+// Commit, with a *ConflictError if a remote reference was added to a mark concurrently.
 func (s *Store) ForgetPackMarks(ctx context.Context, marks []PackMark) error {
-	st, t := s.Moment().st, Txn{MakesRoom: true}
+	st, t := s.Moment().st, Txn{FreesSpace: true}
 	for _, m := range marks {
 		if st.unmergedIn(m) == 0 {
 			t.If, t.Do = append(t.If, KeyIs(m.key(), m.value())), append(t.Do, Remove(m.key()))
@@ -74,7 +74,7 @@ func (s *Store) ForgetPackMarks(ctx context.Context, marks []PackMark) error {
 func (s *Store) LocalFrom(sh Shard) int64 { return s.markedRange(sh).To }
 
 // markedRange returns the offset range above the local start offset that contains the shard's
-// stubs. If there are none, it returns an empty range at the local start offset.
+// remote references. If there are none, it returns an empty range at the local start offset.
 func (s *Store) markedRange(sh Shard) Range {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

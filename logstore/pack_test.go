@@ -56,7 +56,7 @@ func (x packing) batch(records int) record.Batch {
 	return batchOf(int64(base), all...)
 }
 
-// smallBatches returns the appends of batches that are just too small for a stub.
+// smallBatches returns the appends of batches that are just too small for a remote reference.
 func (x packing) smallBatches(n int) (do []Op) {
 	for range n {
 		value := strings.Repeat("s", direct.BatchMin-record.HeaderSize-20)
@@ -83,7 +83,7 @@ func (x packing) finish(t Txn) {
 
 func (x packing) write(records ...int) { x.finish(x.prepare(records...)) }
 
-func (x packing) stubs() (all []RemoteObject) {
+func (x packing) remoteRefs() (all []RemoteObject) {
 	succeed(x.t, x.EachPacked(x.t.Context(), x.sh, func(b RemoteObject) bool {
 		all = append(all, b)
 		return true
@@ -91,10 +91,10 @@ func (x packing) stubs() (all []RemoteObject) {
 	return all
 }
 
-func (x packing) expectStubsAt(want ...int64) {
+func (x packing) expectRemoteRefsAt(want ...int64) {
 	x.t.Helper()
 	var got []int64
-	for _, b := range x.stubs() {
+	for _, b := range x.remoteRefs() {
 		got = append(got, b.From)
 	}
 	if !slices.Equal(got, want) {
@@ -115,7 +115,7 @@ func TestOnlyLargeBatchesOfLargeCommitsArePacked(t *testing.T) {
 		mixed := slices.Concat(ops(AppendBatch(x.sh, x.batch(5))), x.smallBatches(1), ops(AppendBatch(x.sh, x.batch(5))))
 		x.finish(Txn{Do: mixed, Packed: x.Pack(t.Context(), mixed)})
 		x.write(1)
-		x.expectStubsAt(28, 34)
+		x.expectRemoteRefsAt(28, 34)
 		x.expectAll()
 		if gets := x.faulty.Calls(buckettest.Get); gets > 0 || x.LocalFrom(x.sh) != 39 {
 			t.Errorf("the writer has made %d downloads, and its records are local from %d", gets, x.LocalFrom(x.sh))
@@ -147,7 +147,7 @@ func TestWritersShareAPack(t *testing.T) {
 	})
 }
 
-func TestNoStubIsCommittedAfterItsPermit(t *testing.T) {
+func TestNoRemoteRefIsCommittedAfterItsPermit(t *testing.T) {
 	withPacks(t, func(t *testing.T, x packing) {
 		early, late := x.prepare(8), x.prepare(8)
 		early.If = []Condition{KeyIs("ready", []byte{1})}
@@ -162,14 +162,14 @@ func TestNoStubIsCommittedAfterItsPermit(t *testing.T) {
 		late = x.prepare(8)
 		mustCommit(t, x.Store, Put("ended", nil))
 		x.finish(late)
-		x.expectStubsAt(0)
+		x.expectRemoteRefsAt(0)
 		x.expectAll()
 	})
 }
 
 func TestNoConfirmNeedsTheBucket(t *testing.T) {
 	withPacks(t, func(t *testing.T, x packing) {
-		var stubs []int64
+		var remoteRefs []int64
 		for _, fault := range []buckettest.Fault{buckettest.Fail, buckettest.FailAfter, buckettest.Hang, buckettest.Throttle, buckettest.Full} {
 			x.faulty.Set(fault)
 			var waited time.Duration
@@ -183,16 +183,16 @@ func TestNoConfirmNeedsTheBucket(t *testing.T) {
 			if puts = x.faulty.Calls(buckettest.Put) - puts; waited > packStall+time.Second || puts > 7*bucketretry.Attempts || x.PackStats().Failure == nil {
 				t.Errorf("fault %d: the writer has waited %v, for %d uploads: %+v", fault, waited, puts, x.PackStats())
 			}
-			x.expectStubsAt(stubs...)
+			x.expectRemoteRefsAt(remoteRefs...)
 			x.faulty.Set(buckettest.None)
 			for synctest.Wait(); x.PackStats().Failure != nil; time.Sleep(time.Second) {
 				x.write(8)
 			}
-			stubs = append(stubs, int64(len(x.want)))
+			remoteRefs = append(remoteRefs, int64(len(x.want)))
 			x.write(8)
 		}
 		x.restart()
-		x.expectStubsAt(stubs...)
+		x.expectRemoteRefsAt(remoteRefs...)
 		x.expectAll()
 	})
 }
@@ -202,7 +202,7 @@ func TestOneRefusedRequestIsNoFailure(t *testing.T) {
 		x.faulty.Set(buckettest.Throttle)
 		time.AfterFunc(packLinger+time.Millisecond, func() { x.faulty.Set(buckettest.None) })
 		x.write(8)
-		x.expectStubsAt(0)
+		x.expectRemoteRefsAt(0)
 	})
 }
 
@@ -227,8 +227,8 @@ func TestOneStalledPackAmongOthersIsNoFailure(t *testing.T) {
 			time.Sleep(time.Second)
 			x.write(8)
 		}
-		if stats := x.PackStats(); len(x.stubs()) != 10 || stats.FallbackBytes != int64(stalled.Len()) {
-			t.Errorf("%d stubs: %+v", len(x.stubs()), stats)
+		if stats := x.PackStats(); len(x.remoteRefs()) != 10 || stats.FallbackBytes != int64(stalled.Len()) {
+			t.Errorf("%d stubs: %+v", len(x.remoteRefs()), stats)
 		}
 	})
 }
@@ -240,8 +240,8 @@ func TestOneFailedPackAmongOthersIsNoFailure(t *testing.T) {
 		x.write(8)
 		x.faulty.Set(buckettest.None)
 		x.write(8)
-		if stats := x.PackStats(); len(x.stubs()) != 2 || stats.Failure != nil {
-			t.Errorf("%d stubs: %+v", len(x.stubs()), stats)
+		if stats := x.PackStats(); len(x.remoteRefs()) != 2 || stats.Failure != nil {
+			t.Errorf("%d stubs: %+v", len(x.remoteRefs()), stats)
 		}
 		x.expectAll()
 	})
@@ -279,8 +279,8 @@ func TestNoWriterWaitsForASlowBucket(t *testing.T) {
 			x.write(8)
 			time.Sleep(time.Second)
 		}
-		if stats := x.PackStats(); stats.Failure != nil || len(x.stubs()) <= 3 {
-			t.Errorf("%d stubs with a quick bucket: %+v", len(x.stubs()), stats)
+		if stats := x.PackStats(); stats.Failure != nil || len(x.remoteRefs()) <= 3 {
+			t.Errorf("%d stubs with a quick bucket: %+v", len(x.remoteRefs()), stats)
 		}
 		x.expectAll()
 	})
@@ -342,10 +342,10 @@ func TestAPackGathersForItsLinger(t *testing.T) {
 	})
 }
 
-func TestAnObstacleIsNotBlamedOnTheProducer(t *testing.T) {
+func TestAnBlockerIsNotBlamedOnTheProducer(t *testing.T) {
 	withPacks(t, func(t *testing.T, x packing) {
 		p := testPacking
-		p.Obstacle = func() error { return buckettest.ErrInjected }
+		p.Blocker = func() error { return buckettest.ErrInjected }
 		x.StartPacking(p)
 		x.Pack(t.Context(), ops(AppendBatch(x.sh, x.batch(100)))) // the node is busy now
 		if _, way := x.PackFrom(t.Context(), new(direct.Producer), ops(AppendBatch(x.sh, x.batch(1)))); way != direct.Refused {
@@ -365,7 +365,7 @@ func TestAWriterKeepsTimeForItsCommit(t *testing.T) {
 	})
 }
 
-func TestNoStubLeavesOrEntersTheStore(t *testing.T) {
+func TestNoRemoteRefLeavesOrEntersTheStore(t *testing.T) {
 	withPacks(t, func(t *testing.T, x packing) {
 		x.write(100)
 		if e := x.Locate(x.sh, 0, 1<<20, &Buffer{}); e != nil {
@@ -388,18 +388,18 @@ func TestAnUnreadablePackIsAnErrorAndNoGap(t *testing.T) {
 		x.write(8)
 		x.write(8)
 		x.write(1)
-		stubs := x.stubs()
-		own, other := make([]byte, stubs[0].Size), make([]byte, stubs[1].Size)
+		remoteRefs := x.remoteRefs()
+		own, other := make([]byte, remoteRefs[0].Size), make([]byte, remoteRefs[1].Size)
 		for i, p := range [][]byte{own, other} {
-			_, err := x.faulty.Get(t.Context(), stubs[i].Name, 0, p)
+			_, err := x.faulty.Get(t.Context(), remoteRefs[i].Name, 0, p)
 			succeed(t, err)
 		}
 		flipped := slices.Clone(own)
 		flipped[500]++
 		for i, content := range [][]byte{nil, own[:5000], flipped, other} {
-			succeed(t, x.faulty.Delete(t.Context(), stubs[0].Name))
+			succeed(t, x.faulty.Delete(t.Context(), remoteRefs[0].Name))
 			if content != nil {
-				succeed(t, x.faulty.Put(t.Context(), stubs[0].Name, content))
+				succeed(t, x.faulty.Put(t.Context(), remoteRefs[0].Name, content))
 			}
 			x.restart()
 			for range 2 { // before and after the download
@@ -411,11 +411,11 @@ func TestAnUnreadablePackIsAnErrorAndNoGap(t *testing.T) {
 				}
 			}
 			_, moved, err := x.Offload(t.Context(), x.sh, Offload{Before: 18, MinBytes: 1})
-			if moved || err == nil || x.VerifyObject(t.Context(), stubs[0]) == nil || x.VerifyObject(t.Context(), stubs[1]) != nil {
+			if moved || err == nil || x.VerifyObject(t.Context(), remoteRefs[0]) == nil || x.VerifyObject(t.Context(), remoteRefs[1]) != nil {
 				t.Fatalf("case %d: a merge or a check has not seen what is lost: %v", i, err)
 			}
 		}
-		succeed(t, x.faulty.Put(t.Context(), stubs[0].Name, own))
+		succeed(t, x.faulty.Put(t.Context(), remoteRefs[0].Name, own))
 		time.Sleep(2 * reservationTTL)
 		x.expectAll()
 	})
@@ -465,18 +465,18 @@ func TestRecoveryAndCleaningNeverAskTheBucket(t *testing.T) {
 	}, onlyOwnCheckpoints)
 }
 
-func TestAStubIsHealedWithoutTheBucket(t *testing.T) {
+func TestARemoteRefIsHealedWithoutTheBucket(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		b := buckettest.NewFaulty(buckettest.NewMemory())
-		w := newTwins(t, func(o *Options) { o.Bucket = b })
+		w := newProxyQueues(t, func(o *Options) { o.Bucket = b })
 		x := packing{&tiered{Store: w.stores[0], t: t, sh: newShard(t, w.stores[0], "direct")}}
 		x.StartPacking(testPacking)
 		x.write(8)
 		w.settle()
-		flipText(t, w.disks[1], x.stubs()[0].Name)
+		flipText(t, w.disks[1], x.remoteRefs()[0].Name)
 		x.Store = w.stores[1]
-		if x.expectStubsAt(0); b.Calls(buckettest.Get) > 0 || x.Stats().CorruptReads == 0 {
+		if x.expectRemoteRefsAt(0); b.Calls(buckettest.Get) > 0 || x.Stats().CorruptReads == 0 {
 			t.Errorf("%d downloads: %+v", b.Calls(buckettest.Get), x.Stats())
 		}
 		x.expectAll()
@@ -538,7 +538,7 @@ func TestAMarkStaysUntilItsRecordsAreMergedOrDeleted(t *testing.T) {
 	})
 }
 
-func TestStubsAreReadAhead(t *testing.T) {
+func TestRemoteRefsAreReadAhead(t *testing.T) {
 	withPacks(t, func(t *testing.T, x packing) {
 		for range 50 {
 			x.write(8)
@@ -571,13 +571,13 @@ func TestPacksStayWithinTheCache(t *testing.T) {
 		}
 		x.expectAll()
 		time.Sleep(2 * keepWritten)
-		if used := memory.Figures().Used; slices.Max(used[:]) > 0 {
+		if used := memory.Stats().Used; slices.Max(used[:]) > 0 {
 			t.Errorf("an idle store holds %v", used)
 		}
 	}, func(o *Options) { o.RemoteCache, o.Memory = cache, memory })
 }
 
-func TestAColdStubHoldsNoMemoryOfItsReader(t *testing.T) {
+func TestAColdRemoteRefHoldsNoMemoryOfItsReader(t *testing.T) {
 	withPacks(t, func(t *testing.T, x packing) {
 		x.write(500)
 		x.restart()

@@ -62,7 +62,7 @@ type packer struct {
 	failedAt  time.Time
 	storedAt  time.Time
 	probing   bool
-	refusedAt time.Time // when Packing.Obstacle last blocked a write
+	refusedAt time.Time // when Packing.Blocker last blocked a write
 	packs     int64
 	bytes     int64
 }
@@ -73,7 +73,7 @@ type pack struct {
 	batches []*packedBatch
 	size    int
 	memory  *budget.Account
-	isProbe bool // only tests whether the bucket has recovered; yields no stubs
+	isProbe bool // only tests whether the bucket has recovered; yields no remote references
 	padding int  // filler bytes added to a probe
 	full    chan struct{}
 	done    chan struct{}
@@ -106,7 +106,7 @@ func (k *packer) choose(from *direct.Producer, bytes, messages int) direct.Way {
 	way := k.node.Choose(time.Now(), k.packing.Load().limits(), from, bytes, messages)
 	hasFailed := k.failure != nil
 	k.mu.Unlock()
-	if way == direct.Throttling && (hasFailed || k.obstacle() != nil) {
+	if way == direct.Throttling && (hasFailed || k.blocker() != nil) {
 		return direct.Uploaded // writers do not block now, so any write may probe the bucket
 	}
 	return way
@@ -126,13 +126,14 @@ func (k *packer) noteAnyCommit(took time.Duration) {
 	}
 }
 
-func (k *packer) noteStubs(took time.Duration) {
+func (k *packer) noteRemoteRefs(took time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.node.NoteStubs(took)
+	k.node.NoteRemoteRefs(took)
 }
 
-// store adds the batches of some appends to a pack, and returns their stubs once it is uploaded.
+// store adds the batches of some appends to a pack, and returns their remote references once it is
+// uploaded.
 func (k *packer) store(ctx context.Context, from *direct.Producer, appends []Op) *Packed {
 	may, asProbe := k.admit()
 	if !may {
@@ -148,19 +149,19 @@ func (k *packer) store(ctx context.Context, from *direct.Producer, appends []Op)
 	if p == nil || asProbe || !k.await(ctx, from, p) {
 		return nil
 	}
-	packed := &Packed{stubs: make(map[batchID]record.Batch, len(copies)), valid: []Condition{p.valid}}
+	packed := &Packed{remoteRefs: make(map[batchID]record.Batch, len(copies)), valid: []Condition{p.valid}}
 	for i, c := range copies {
-		packed.stubs[idOf(machine.ChangeOf(&appends[i]).Batch)] = c.batch.Stub(c.ref)
+		packed.remoteRefs[idOf(machine.ChangeOf(&appends[i]).Batch)] = c.batch.RemoteRef(c.ref)
 	}
 	return packed
 }
 
 // admit decides whether a writer's batches are uploaded.
 func (k *packer) admit() (may, asProbe bool) {
-	obstacle := k.obstacle()
+	blocker := k.blocker()
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if obstacle != nil {
+	if blocker != nil {
 		k.refusedAt = time.Now()
 		return false, false
 	}
@@ -174,9 +175,9 @@ func (k *packer) admit() (may, asProbe bool) {
 	return true, true
 }
 
-func (k *packer) obstacle() error {
-	if p := k.packing.Load(); p != nil && p.Obstacle != nil {
-		return p.Obstacle()
+func (k *packer) blocker() error {
+	if p := k.packing.Load(); p != nil && p.Blocker != nil {
+		return p.Blocker()
 	}
 	return nil
 }
@@ -331,7 +332,7 @@ func (k *packer) fail(why error) {
 }
 
 func (k *packer) stats() PackStats {
-	obstacle := k.obstacle()
+	blocker := k.blocker()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	stats := PackStats{Packs: k.packs, Bytes: k.bytes, FallbackBytes: k.fallbackBytes.Load()}
@@ -340,7 +341,7 @@ func (k *packer) stats() PackStats {
 		stats.Failure = k.failure
 	}
 	if time.Since(k.refusedAt) < packFailureShown {
-		stats.Failure = cmp.Or(obstacle, stats.Failure)
+		stats.Failure = cmp.Or(blocker, stats.Failure)
 	}
 	return stats
 }

@@ -48,9 +48,9 @@ type Buffer struct {
 	// count may include deleted ones.
 	HeadersOnly bool
 
-	stubsOnly  bool // Read returns only stubs
-	skipsRuns  bool // locate does not compute each batch's live ranges
-	stubsAhead int  // stub read-ahead depth after the last read, or 0
+	remoteRefsOnly  bool // Read returns only remote references
+	skipsRuns       bool // locate does not compute each batch's live ranges
+	remoteRefsAhead int  // remote reference read-ahead depth after the last read, or 0
 
 	bytes   []byte
 	batches []record.Batch
@@ -92,7 +92,7 @@ func (b *Buffer) reset(max int) {
 	}
 	clear(b.batches) // they may point into memory that is dropped
 	b.bytes, b.batches, b.deleted = b.bytes[:0], b.batches[:0], b.deleted[:0]
-	b.ahead.prefetchedTo, b.stubsAhead = 0, 0
+	b.ahead.prefetchedTo, b.remoteRefsAhead = 0, 0
 	if cap(b.bytes) > 4*max && cap(b.bytes) > keptBytes {
 		budget.Recycle(b.bytes) // do not retain a buffer that one large batch inflated
 		b.bytes = nil
@@ -163,8 +163,8 @@ func (s *Store) Read(sh Shard, from int64, max int, buf *Buffer) (Chunk, error) 
 // read is one attempt of Read, which waits neither for healing nor for the bucket.
 func (s *Store) read(sh Shard, from int64, bytes int, buf *Buffer) (Chunk, error) {
 	c, err := s.readSteps(sh, from, bytes, buf)
-	if buf.stubsAhead > 0 {
-		s.readStubsAhead(sh, c.Next, max(bytes, len(buf.bytes)), buf.stubsAhead)
+	if buf.remoteRefsAhead > 0 {
+		s.readRemoteRefsAhead(sh, c.Next, max(bytes, len(buf.bytes)), buf.remoteRefsAhead)
 	}
 	return c, err
 }
@@ -228,8 +228,8 @@ func (s *Store) filesVersion() uint64 {
 // load reads the located batches that fit into max, verifies them and removes the deleted records.
 // It sets st.end to where it stopped.
 func (s *Store) load(st *step, buf *Buffer, got *int, max int) error {
-	if buf.stubsOnly {
-		if buf.items = slices.DeleteFunc(buf.items, func(l located) bool { return !isStub(l.Loc) }); len(buf.items) == 0 {
+	if buf.remoteRefsOnly {
+		if buf.items = slices.DeleteFunc(buf.items, func(l located) bool { return !isRemoteRef(l.Loc) }); len(buf.items) == 0 {
 			return nil
 		}
 	}
@@ -251,7 +251,7 @@ func (s *Store) load(st *step, buf *Buffer, got *int, max int) error {
 	before := len(buf.batches)
 	err = s.loadFrom(f, st, buf.items, buf, got, max)
 	if err != nil && size > 0 {
-		// Release the budget: a fetch may hit uncached stubs in a thousand partitions.
+		// Release the budget: a fetch may hit uncached remote references in a thousand partitions.
 		buf.Memory.Return(locatedBytes(buf.items[len(buf.batches)-before:]))
 	}
 	return err
@@ -337,7 +337,7 @@ func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, buf *Buffer
 		if err != nil {
 			return false, s.corruptRead(name, int64(it.Pos), err)
 		}
-		if b.IsStub() && !buf.HeadersOnly {
+		if b.IsRemoteRef() && !buf.HeadersOnly {
 			if b, err = s.resolve(b, buf); err != nil {
 				return false, s.cleanedIfLost(err, it, buf)
 			}
@@ -357,7 +357,7 @@ func (s *Store) loadRun(f *cachedFile, sealed bool, items []located, buf *Buffer
 func (b *Buffer) addLive(batch record.Batch, it *located) (err error) {
 	if !it.whole && b.KeepDeleted {
 		b.noteDeleted(it)
-	} else if !it.whole && !batch.IsStub() {
+	} else if !it.whole && !batch.IsRemoteRef() {
 		runs, at := b.runs[it.from:it.to], 0
 		batch, _, err = batch.Filter(func(o int64) bool {
 			for at < len(runs) && runs[at].To <= o {

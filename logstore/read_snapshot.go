@@ -129,9 +129,9 @@ func (s *Store) cleanedOr(err error, sh Shard, offset int64, buf *Buffer) error 
 
 // cleanedIfLost returns ErrCleaned if a historical read failed because a deleted batch's pack is
 // missing or damaged. Otherwise it returns err.
-func (s *Store) cleanedIfLost(err error, stub *located, buf *Buffer) error {
+func (s *Store) cleanedIfLost(err error, remoteRef *located, buf *Buffer) error {
 	if buf.past != nil && (errors.Is(err, bucket.ErrNotFound) || errors.Is(err, object.ErrDamaged)) {
-		if live, _ := s.LiveBetween(Shard(stub.Shard), stub.Base, stub.End()); live == 0 {
+		if live, _ := s.LiveBetween(Shard(remoteRef.Shard), remoteRef.Base, remoteRef.End()); live == 0 {
 			return ErrCleaned
 		}
 	}

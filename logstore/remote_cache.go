@@ -116,7 +116,7 @@ func (c *remoteCache) start(s *Store) {
 	}
 	c.capacity = s.opts.RemoteCache
 	if s.opts.Memory != nil {
-		c.capacity = min(c.capacity, s.opts.Memory.Figures().Limit/cacheShare)
+		c.capacity = min(c.capacity, s.opts.Memory.Stats().Limit/cacheShare)
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.limiter.window, c.pieces, c.unspent = windowFirst, map[pieceID]*piece{}, map[*piece]struct{}{}

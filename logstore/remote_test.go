@@ -154,11 +154,11 @@ func TestColdReadersShareASmallCacheWithinTheBudget(t *testing.T) {
 		})
 	}
 	readers.Wait()
-	if memory.Figures().Used[budget.ReadAhead] == 0 {
+	if memory.Stats().Used[budget.ReadAhead] == 0 {
 		t.Error("the budget does not count the cache")
 	}
 	mustClose(t, x.Store)
-	if n := memory.Figures().Used[budget.ReadAhead]; n != 0 {
+	if n := memory.Stats().Used[budget.ReadAhead]; n != 0 {
 		t.Errorf("the closed store holds %d bytes", n)
 	}
 }

@@ -113,7 +113,7 @@ func (r *recovery) rewriteGood(g *foundSegment, f io.ReaderAt, c *collected) err
 		taken = slices.ContainsFunc(r.found, func(o *foundSegment) bool { return o.name == name })
 	}
 	h.Shares, h.Staged = c.shares || c.staged, c.staged // the old header may be corrupt
-	h.Stubs = slices.ContainsFunc(c.locs, isStub)
+	h.RemoteRefs = slices.ContainsFunc(c.locs, isRemoteRef)
 	h.LastSeq = max(h.LastSeq, c.lastSeq)
 	name := segmentName(h.ID, h.Generation)
 	var size int64

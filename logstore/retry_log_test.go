@@ -13,7 +13,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/vfs"
 )
 
-func TestCleaningLogsALastingFailureOnce(t *testing.T) {
+func TestCleaningLogsAPermanentFailureOnce(t *testing.T) {
 	t.Parallel()
 	var f faults
 	var failures, recoveries atomic.Int64

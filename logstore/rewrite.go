@@ -56,7 +56,7 @@ func (c *cleaner) rewrite(st *state, old []*sealedSegment, healing bool) error {
 		if err := k.end(firstSeq); err != nil {
 			return err
 		}
-		h.Live, h.Shares, h.Stubs = k.live, k.shares, slices.ContainsFunc(k.locs, isStub)
+		h.Live, h.Shares, h.RemoteRefs = k.live, k.shares, slices.ContainsFunc(k.locs, isRemoteRef)
 		_, err := f.WriteAt(h.AppendTo(nil), 0)
 		isComplete = true
 		return err

@@ -27,21 +27,21 @@ type openSegment struct {
 	// part needs no file system metadata update. The writer goroutine owns this field.
 	initialised int64
 
-	salt     uint32 // salt for the entries' CRCs
-	shares   bool   // see segment.Header; decided with the first entry
-	staged   bool   // see segment.Header; decided with the first entry
-	stubs    bool   // see segment.Header; decided with the first entry
-	pos      uint32 // where the next entry goes
-	prevSeq  uint64 // the last entry before this segment
-	firstSeq uint64 // 0: no entry yet
-	lastSeq  uint64
-	index    segment.MemIndex
+	salt       uint32 // salt for the entries' CRCs
+	shares     bool   // see segment.Header; decided with the first entry
+	staged     bool   // see segment.Header; decided with the first entry
+	remoteRefs bool   // see segment.Header; decided with the first entry
+	pos        uint32 // where the next entry goes
+	prevSeq    uint64 // the last entry before this segment
+	firstSeq   uint64 // 0: no entry yet
+	lastSeq    uint64
+	index      segment.MemIndex
 	// stagingFull is set once a call to Stage has not fit in this segment.
 	stagingFull bool
 }
 
 func (g *openSegment) header() segment.Header {
-	return segment.Header{ID: g.id, CoversTo: g.id, PrevSeq: g.prevSeq, Salt: g.salt, Shares: g.shares, Staged: g.staged, Stubs: g.stubs}
+	return segment.Header{ID: g.id, CoversTo: g.id, PrevSeq: g.prevSeq, Salt: g.salt, Shares: g.shares, Staged: g.staged, RemoteRefs: g.remoteRefs}
 }
 
 // These constants reserve space for the index, per batch and per segment. An index entry typically

@@ -36,8 +36,8 @@ type Sequencer interface {
 	// staged (stage.go). The store calls it inside deliver.
 	Staged() Place
 	// Admit returns nil when the followers' disks have space for a proposal that adds records. It
-	// replaces the store's own disk alarm, and may wait. moves is as in Room.Refusal. The errors are
-	// those of Propose, and *DiskFullError.
+	// replaces the store's own disk alarm, and may wait. moves is as in FreeSpace.Refusal. The errors
+	// are those of Propose, and *DiskFullError.
 	Admit(ctx context.Context, bytes int, moves bool) error
 	// DiskAlarm reports whether a follower's disk blocks publishers.
 	DiskAlarm() bool
@@ -89,8 +89,8 @@ func (s *Store) Following() (applied uint64, pending int) {
 	return s.st.Seq, pending
 }
 
-// WaitsForRoom reports whether a full disk is preventing delivered proposals from being applied.
-func (s *Store) WaitsForRoom() bool {
+// WaitsForSpace reports whether a full disk is preventing delivered proposals from being applied.
+func (s *Store) WaitsForSpace() bool {
 	_, pending := s.Following()
 	return s.stuck.Load() != nil || pending > 0 && s.diskFull.Load()
 }

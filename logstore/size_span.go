@@ -40,7 +40,7 @@ locating:
 				return bytes, min(b.Base, r.To), cost, nil
 			case b.Base < r.From:
 				continue
-			case how != CountWhole && !b.whole && !isStub(b.Loc):
+			case how != CountWhole && !b.whole && !isRemoteRef(b.Loc):
 				share, read, ok := s.liveShare(cachedReader{s.files, st.name}, &b.Loc, buf.runs[b.from:b.to], how)
 				if !ok && relocated != b.Base { // the cleaner may have just replaced the file
 					from, relocated = max(from, b.Base), b.Base

@@ -262,7 +262,7 @@ func TestALinkedSegmentIsNotWrittenAgain(t *testing.T) {
 
 func TestDamageToAStagedBatchIsHealed(t *testing.T) {
 	t.Parallel()
-	w := newStagingTwins(t, [2]*testStager{{}, {}}, scrubbing, func(o *Options) { o.SegmentBytes = 4 << 20 })
+	w := newStagingProxyQueues(t, [2]*testStager{{}, {}}, scrubbing, func(o *Options) { o.SegmentBytes = 4 << 20 })
 	if n := timesStored(t, w.disks[0], "second 0101"); n != 1 {
 		t.Fatalf("a batch is stored %d times", n)
 	}

@@ -64,7 +64,7 @@ type Stats struct {
 	Rescans           int64 // times that live offsets were counted from scratch
 	CorruptReads      int64
 	DiskFull          bool // low disk space on any node blocks new messages
-	Room              Room
+	FreeSpace         FreeSpace
 
 	DamagedFiles int64 // files awaiting repair
 	HealedFiles  int64
@@ -80,7 +80,7 @@ func (s *Store) Stats() Stats {
 		DurableSeq:      s.durableSeq.Load(),
 		RemovedSegments: c.removedSegments.Load(), ReusedSegments: c.reusedSegments.Load(), RewrittenSegments: c.rewrittenSegments.Load(),
 		CopiedBytes: c.copiedBytes.Load(), ReclaimedBytes: c.reclaimedBytes.Load(), Rescans: c.rescans.Load(), CleaningRounds: c.cleaningRounds.Load(),
-		CorruptReads: c.corruptReads.Load(), DiskFull: s.refusesMessages(), Room: s.Room(),
+		CorruptReads: c.corruptReads.Load(), DiskFull: s.refusesMessages(), FreeSpace: s.FreeSpace(),
 		DamagedFiles: s.damaged.count.Load(), HealedFiles: c.healedFiles.Load(), ScrubPasses: c.scrubPasses.Load(),
 	}
 	st.SpareSegments, st.SpareBytes = s.spares.count()

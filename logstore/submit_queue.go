@@ -90,9 +90,9 @@ func (r *request) fail(err error) {
 }
 
 // freesSpace reports whether the transaction adds no records or shards, is Bookkeeping, or is a
-// small MakesRoom write. A full disk accepts such transactions, because they lead to freed space.
+// small FreesSpace write. A full disk accepts such transactions, because they lead to freed space.
 func (r *request) freesSpace() bool {
-	if r.txn.Bookkeeping || r.txn.MakesRoom && r.size <= makesRoomMax {
+	if r.txn.Bookkeeping || r.txn.FreesSpace && r.size <= freesSpaceMax {
 		return true
 	}
 	for i := range r.txn.Do {

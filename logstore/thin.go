@@ -21,7 +21,7 @@ type thinner struct {
 // base offset, and live is their length. The result is valid until the next call.
 func (t *thinner) thin(batch record.Batch, runs []Range, live int64) (record.Batch, error) {
 	span := int64(batch.LastOffsetDelta()) + 1
-	if live == span || batch.IsStub() {
+	if live == span || batch.IsRemoteRef() {
 		return batch, nil
 	}
 	out, kept, err := t.filter(batch, runs)

@@ -26,22 +26,22 @@ func TestOnlyTransientShardsAreReadWithoutASync(t *testing.T) {
 			return res
 		}
 		created := commit(Durable, true, CreateShard("a"), CreateShard("b"))
-		transient, lasting, builder := created.Shard(0), created.Shard(1), record.NewBuilder()
+		transient, permanent, builder := created.Shard(0), created.Shard(1), record.NewBuilder()
 		builder.Append(0, nil, []byte("x"), nil)
 		batch, _ := builder.Build()
 		s.MarkTransient(transient)
 		grown := make(chan struct{}, 1)
 		defer s.NotifyGrowth(transient, grown)()
 
-		commit(Lazy, false, AppendBatch(lasting, batch))
+		commit(Lazy, false, AppendBatch(permanent, batch))
 		commit(Relaxed, false, AppendBatch(transient, batch))
 		<-grown
-		for sh, want := range map[Shard]int{transient: 1, lasting: 0} {
+		for sh, want := range map[Shard]int{transient: 1, permanent: 0} {
 			if chunk, _, err := s.ReadFrom(sh, 0, 1<<20, nil); err != nil || len(chunk.Batches) != want {
 				t.Errorf("shard %d gives %d batches, want %d: %v", sh, len(chunk.Batches), want, err)
 			}
 		}
-		commit(Relaxed, true, AppendBatch(transient, batch), AppendBatch(lasting, batch))
+		commit(Relaxed, true, AppendBatch(transient, batch), AppendBatch(permanent, batch))
 		commit(Durable, true, AppendBatch(transient, batch))
 		commit(Durable, true, DropShard(transient))
 		if len(s.lazy.transient) > 0 {

@@ -18,9 +18,9 @@ const (
 // from Store.wide after the commit. The weight is 0 for other transactions. A transaction that
 // exceeds the window runs alone.
 func (s *Store) enterWide(ctx context.Context, t *Txn) (weight int64, err error) {
-	// MakesRoom is exempt so that consumers do not queue behind publishers. Patient is exempt
+	// FreesSpace is exempt so that consumers do not queue behind publishers. Patient is exempt
 	// because it would hold the semaphore during an outage, making others block instead of fail.
-	if len(t.Do) < wideAppends || t.MakesRoom || t.Patient {
+	if len(t.Do) < wideAppends || t.FreesSpace || t.Patient {
 		return 0, nil
 	}
 	appends := t.batches()

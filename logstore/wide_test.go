@@ -47,7 +47,7 @@ func TestSmallTransactionsPassAFloodOfWideOnes(t *testing.T) {
 		}
 		synctest.Wait()
 		commit(wideAppends-1, Txn{})
-		commit(wideAppends, Txn{MakesRoom: true})
+		commit(wideAppends, Txn{FreesSpace: true})
 		commit(wideAppends, Txn{Patient: true})
 		synctest.Wait()
 		if got := log.proposals.Load(); got != inWindow+3 {

@@ -161,7 +161,7 @@ func expectEachOnce(t *testing.T, b *harness.Broker, topic string, total int) {
 type outageClients struct {
 	t      *testing.T
 	mu     sync.Mutex
-	done   map[string]map[int]int // how often each client has dealt with each number
+	done   map[string]map[int]int // how often each client has assigned with each number
 	total  int                    // of the numbers, once the feeder has ended
 	failed error
 }
@@ -226,7 +226,7 @@ func (o *outageClients) await(what string, condition func() error) {
 	must(o.t, errors.Join(failed, err))
 }
 
-// awaitMore waits until all clients have dealt with some numbers that are not confirmed yet.
+// awaitMore waits until all clients have assigned with some numbers that are not confirmed yet.
 func (o *outageClients) awaitMore(after string) {
 	o.t.Helper()
 	o.mu.Lock()
@@ -235,7 +235,7 @@ func (o *outageClients) awaitMore(after string) {
 	o.awaitAll(after, fed+50)
 }
 
-// awaitAll waits until all clients have dealt with all numbers below end.
+// awaitAll waits until all clients have assigned with all numbers below end.
 func (o *outageClients) awaitAll(after string, end int) {
 	o.t.Helper()
 	began := time.Now()

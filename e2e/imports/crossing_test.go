@@ -338,7 +338,7 @@ func (c crossing) guardsHold() {
 	}
 }
 
-// An inlet that had lost its queue would pass the command's messages on to other queues.
+// An ingress exchange that had lost its queue would pass the command's messages on to other queues.
 func (c crossing) inletsEndWithQueues() {
 	c.declare(c.old, "orders", nil, "order.*")
 	stop := c.join("")

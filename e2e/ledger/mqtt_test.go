@@ -9,7 +9,7 @@ import (
 	"github.com/eclipse/paho.golang/paho"
 )
 
-// withMQTT runs f with a connected client. A client with a receiver has the topic's lasting
+// withMQTT runs f with a connected client. A client with a receiver has the topic's permanent
 // session.
 func (s *subject) withMQTT(receive func(body []byte), f func(*paho.Client) error) error {
 	conn, err := net.Dial("tcp", s.broker.MQTT)

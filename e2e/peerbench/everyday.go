@@ -316,8 +316,8 @@ var everydayColumns = []everydayColumn{
 // behindBy is how much worse than the peer's a figure must be to count. Less is noise.
 const behindBy = 1.2
 
-func (c everydayColumn) figure(o outcome) logbench.Figure {
-	return logbench.Figure{Value: c.value(o), Unit: c.unit}
+func (c everydayColumn) figure(o outcome) logbench.Measurement {
+	return logbench.Measurement{Value: c.value(o), Unit: c.unit}
 }
 
 // compare returns a cell, which is bold where Polylog is behind. More syncs are not worse.

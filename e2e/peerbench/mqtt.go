@@ -66,7 +66,7 @@ func compareMQTT(ctx context.Context, serve, more []string) (err error) {
 func (l mqttLoad) row(rates []float64) []string {
 	row := []string{fmt.Sprintf("%d+%d", l.producers, l.consumers), fmt.Sprint(l.qos), fmt.Sprint(l.size)}
 	for _, rate := range rates {
-		row = append(row, logbench.Figure{Value: rate, Unit: logbench.MessagesPerSecond}.String())
+		row = append(row, logbench.Measurement{Value: rate, Unit: logbench.MessagesPerSecond}.String())
 	}
 	ratio := rates[0] / slices.Max(rates[1:])
 	if ratio < bench.MQTTTarget(l.qos) {

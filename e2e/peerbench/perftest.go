@@ -50,8 +50,8 @@ func comparePerfTest(ctx context.Context, serve, more []string) (err error) {
 			rates[i], shares[i] = append(rates[i], rate), append(shares[i], cores)
 		}
 	}
-	rate := func(i int) logbench.Figure {
-		return logbench.Figure{Value: logbench.Median(rates[i]), Unit: logbench.MessagesPerSecond}
+	rate := func(i int) logbench.Measurement {
+		return logbench.Measurement{Value: logbench.Median(rates[i]), Unit: logbench.MessagesPerSecond}
 	}
 	fmt.Printf("    perf-test %s\n\n", perfTestLoad)
 	t := logbench.Table{Columns: []logbench.Column{{Name: "load"}, {Name: "ratio"}, {Name: "rate"}, {Name: "cores that PerfTest takes"}}}

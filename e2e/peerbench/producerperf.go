@@ -51,7 +51,7 @@ func compareJavaProducer(ctx context.Context, start starter, serve, more []strin
 			}
 		}
 		cell := func(of [2][]float64, unit logbench.Unit) string {
-			return fmt.Sprintf("%v vs %v", logbench.Figure{Value: logbench.Median(of[0]), Unit: unit}, logbench.Figure{Value: logbench.Median(of[1]), Unit: unit})
+			return fmt.Sprintf("%v vs %v", logbench.Measurement{Value: logbench.Median(of[0]), Unit: unit}, logbench.Measurement{Value: logbench.Median(of[1]), Unit: unit})
 		}
 		ratio := fmt.Sprintf("%.2f", logbench.Median(rates[0])/logbench.Median(rates[1]))
 		t.Rows = append(t.Rows, []string{strconv.Itoa(size), ratio, cell(rates, logbench.MessagesPerSecond), cell(costs, logbench.Seconds)})

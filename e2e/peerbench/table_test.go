@@ -11,7 +11,7 @@ func TestTableHasOneLineForEachLoad(t *testing.T) {
 	row := func(name string, unit logbench.Unit, ours, theirs, target float64) logbench.Row {
 		return logbench.Row{
 			Name: name, Target: target,
-			Measured: logbench.Figure{Value: ours, Unit: unit}, Against: logbench.Figure{Value: theirs, Unit: unit},
+			Measured: logbench.Measurement{Value: ours, Unit: unit}, Against: logbench.Measurement{Value: theirs, Unit: unit},
 		}
 	}
 	var result, table bytes.Buffer

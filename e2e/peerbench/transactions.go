@@ -77,8 +77,8 @@ func (l transactionLoad) row(ours, theirs float64) []string {
 	if ours/theirs < transactionsTarget {
 		ratio = "**" + ratio + "**"
 	}
-	perSecond := func(rate float64) logbench.Figure {
-		return logbench.Figure{Value: rate, Unit: logbench.MessagesPerSecond}
+	perSecond := func(rate float64) logbench.Measurement {
+		return logbench.Measurement{Value: rate, Unit: logbench.MessagesPerSecond}
 	}
 	return []string{fmt.Sprint(l.workers), fmt.Sprint(l.records), ratio, fmt.Sprintf("%v vs %v", perSecond(ours), perSecond(theirs))}
 }

@@ -56,7 +56,7 @@ func (o options) givenAt(s service) target {
 	return target{name: o.Given[s], address: o.Given[s], user: o.User, password: o.Password}
 }
 
-// obstacle returns why a suite cannot run with these options, or "".
+// blocker returns why a suite cannot run with these options, or "".
 func (o options) obstacle(s suite) string {
 	if o.isGiven() {
 		if !s.isPublic() {

@@ -6,10 +6,10 @@ import "testing"
 // messages without closing the desk.
 var deliveryCalls = []callRule{
 	{"viewlayer/queue", []string{"stopDealing", "deliverDealt", "handDealt", "returnRefused"}, []string{
-		"viewlayer/queue/take_quiesce.go", "viewlayer/queue/take_dealing.go", "viewlayer/queue/take_dealt.go",
+		"viewlayer/queue/take_quiesce.go", "viewlayer/queue/take_onappend.go", "viewlayer/queue/take_assigned.go",
 	}, "Queue.quiesce"},
 	{"viewlayer/queue", []string{"closeDesk"}, []string{
-		"viewlayer/queue/index_writer.go", "viewlayer/queue/take_dealing.go",
+		"viewlayer/queue/index_writer.go", "viewlayer/queue/take_onappend.go",
 	}, "entryWriter.appendOps"},
 	// The other three files load records that are in the index already.
 	{"viewlayer/queue", []string{"makeAvailable"}, []string{

@@ -390,7 +390,7 @@ func newestFormat(t *testing.T, b *harness.Broker, magic string) (version uint32
 	return version
 }
 
-func TestOnlyADirectWriteStoresTheFormatsForStubs(t *testing.T) {
+func TestOnlyADirectWriteStoresTheFormatsForRemoteRefs(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{Alone: true, Env: packing(t.TempDir(), "POLYLOG_STORAGE_SEGMENT_BYTES=1MiB")})
 	expectFormats := func(ofStubs bool) {

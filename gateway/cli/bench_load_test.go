@@ -84,7 +84,7 @@ func TestBenchSaysWhichBrokerCannotBeReached(t *testing.T) {
 func TestBenchFailsForMissedTargetsIfItShould(t *testing.T) {
 	t.Parallel()
 	row := func(name string, measured, target float64, atMost bool) logbench.Row {
-		return logbench.Row{Name: name, Measured: logbench.Figure{Value: measured}, Against: logbench.Figure{Value: 1}, Target: target, AtMost: atMost}
+		return logbench.Row{Name: name, Measured: logbench.Measurement{Value: measured}, Against: logbench.Measurement{Value: 1}, Target: target, AtMost: atMost}
 	}
 	if err := missed([]logbench.Row{row("a", 2, 2, false), row("b", 9, 0, true), row("c", 1, 1, true)}); err != nil {
 		t.Error(err)

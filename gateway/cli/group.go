@@ -104,8 +104,8 @@ func printGroup(w io.Writer, g *polylog.Group) error {
 	for _, t := range g.Topics {
 		if f := t.ShareFailures; f != (queue.ShareFailures{}) {
 			line := fmt.Sprintf("%s: %d retrying, %d dead-lettered, %d parked", word(t.Topic), f.Retrying, f.DeadLettered, f.Parked)
-			if f.Obstacle != "" {
-				line += "; " + printable.Line(f.Obstacle)
+			if f.Blocker != "" {
+				line += "; " + printable.Line(f.Blocker)
 			}
 			rows = append(rows, []any{line})
 		}

@@ -74,7 +74,7 @@ func defineImportStatus(fs *flag.FlagSet) apiAction {
 const verdictPause = 500 * time.Millisecond
 
 // await waits until the selected objects may move, based only on readings that began after it was
-// called. Once the wait has expired, it fails on an obstacle. It also fails on a report that is
+// called. Once the wait has expired, it fails on a blocker. It also fails on a report that is
 // never renewed, because the node withholds stale verdicts.
 func (g *migrationGate) await(r *apiRequest, wait time.Duration, asJSON bool) error {
 	var printed string

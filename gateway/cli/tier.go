@@ -245,14 +245,14 @@ func tierJob(kind, doing string, print func(io.Writer, *tiering.Job) error) func
 // cancels only the job that it has started.
 func (r *apiRequest) runJob(kind, doing string) ([]byte, error) {
 	// An interrupt does not cancel the first request, because only its response identifies the job.
-	lasting, giveUp := context.WithCancel(context.WithoutCancel(r.ctx))
+	permanent, giveUp := context.WithCancel(context.WithoutCancel(r.ctx))
 	defer giveUp()
 	stop := context.AfterFunc(r.ctx, func() { time.AfterFunc(cancelLimit, giveUp) })
 	defer stop()
 	p := r.progress(doing)
 	defer p.end()
 	id := ""
-	answer, err := r.node.ask(lasting, http.MethodPost, tierPath(kind))
+	answer, err := r.node.ask(permanent, http.MethodPost, tierPath(kind))
 	// This is long polling: the node delays each response briefly.
 	for ; err == nil; answer, err = r.send(http.MethodGet, tierPath("job"), nil) {
 		var job tiering.Job
@@ -274,7 +274,7 @@ func (r *apiRequest) runJob(kind, doing string) ([]byte, error) {
 		return nil, err
 	}
 	if id != "" {
-		_, err = r.node.ask(lasting, http.MethodDelete, tierPath("job")+"?id="+url.QueryEscape(id))
+		_, err = r.node.ask(permanent, http.MethodDelete, tierPath("job")+"?id="+url.QueryEscape(id))
 	}
 	return nil, errors.Join(errors.New("interrupted"), err)
 }

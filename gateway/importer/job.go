@@ -169,17 +169,17 @@ func (j *Job) End(ctx context.Context, vhost, name string, ends []int64) (state 
 	return state, err
 }
 
-// Lasting marks an error as permanent, so that it is not retried.
-type Lasting struct{ Err error }
+// Permanent marks an error as permanent, so that it is not retried.
+type Permanent struct{ Err error }
 
-func (e Lasting) Error() string { return e.Err.Error() }
-func (e Lasting) Unwrap() error { return e.Err }
+func (e Permanent) Error() string { return e.Err.Error() }
+func (e Permanent) Unwrap() error { return e.Err }
 
-func Lastingf(format string, args ...any) error { return Lasting{fmt.Errorf(format, args...)} }
+func Permanentf(format string, args ...any) error { return Permanent{fmt.Errorf(format, args...)} }
 
-func IsLasting(err error) bool {
+func IsPermanent(err error) bool {
 	e, isAnswer := errors.AsType[*StatusError](err)
-	return errtype.Is[Lasting](err) ||
+	return errtype.Is[Permanent](err) ||
 		isAnswer && !importapi.IsTransient(e.Status) && e.Status != http.StatusPreconditionFailed
 }
 
@@ -189,7 +189,7 @@ func (j *Job) Persist(ctx context.Context, step func() error) error {
 	var since, warned time.Time
 	for done := int64(-1); ; {
 		err := step()
-		if err == nil || ctx.Err() != nil || IsLasting(err) {
+		if err == nil || ctx.Err() != nil || IsPermanent(err) {
 			return err
 		}
 		if now := j.Done.Load(); now != done {

@@ -49,7 +49,7 @@ func (j *Job) LeaveQuietly(object string, why error) (isNew bool) {
 
 // OrLeave skips an object if its step failed because of that object, and returns any other error.
 func (j *Job) OrLeave(ctx context.Context, object string, err error) error {
-	if err == nil || ctx.Err() != nil || errtype.Is[Away](err) || !IsLasting(err) && !errtype.Is[Local](err) {
+	if err == nil || ctx.Err() != nil || errtype.Is[Away](err) || !IsPermanent(err) && !errtype.Is[Local](err) {
 		return err
 	}
 	j.Leave(object, err)

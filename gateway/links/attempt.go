@@ -266,12 +266,12 @@ func (a *attempt) store(held []*heldMessage) (n int, err error) {
 
 // save stores the progress, if it has changed.
 func (a *attempt) save(ctx context.Context) error {
-	return a.commit(ctx, nil, new(publish.Gathering), publish.Plan{})
+	return a.commit(ctx, nil, new(publish.WriteBatch), publish.Plan{})
 }
 
 // commit settles messages at a local source, records the progress, and stores the messages for a
 // local target, all in one transaction.
-func (a *attempt) commit(ctx context.Context, held []*heldMessage, g *publish.Gathering, plan publish.Plan) (err error) {
+func (a *attempt) commit(ctx context.Context, held []*heldMessage, g *publish.WriteBatch, plan publish.Plan) (err error) {
 	at, raw := a.progressAfter(held)
 	txn := &plan.Txn
 	if raw != nil {
@@ -291,7 +291,7 @@ func (a *attempt) commit(ctx context.Context, held []*heldMessage, g *publish.Ga
 		}
 		err = a.holder.CommitPlan(ctx, leases, g, plan)
 	case g.Len()+len(txn.Do) > 0:
-		txn.MakesRoom = g.Len() == 0 && len(txn.Do) == 1 && raw != nil
+		txn.FreesSpace = g.Len() == 0 && len(txn.Do) == 1 && raw != nil
 		err = g.Store(ctx, a.b.Store, plan)
 	}
 	if errors.Is(err, logstore.ErrConflict) {
@@ -356,7 +356,7 @@ func (a *attempt) keep(ctx context.Context, p *heldMessage, f flaw, here *local)
 	if err != nil {
 		return 0, refusal{fmt.Errorf("cannot deliver a message (%w) or store it in __undelivered: %w", f, err)}
 	}
-	if err := a.commit(ctx, []*heldMessage{p}, new(publish.Gathering), publish.Plan{Txn: txn}); err != nil {
+	if err := a.commit(ctx, []*heldMessage{p}, new(publish.WriteBatch), publish.Plan{Txn: txn}); err != nil {
 		return 0, err
 	}
 	a.noteKept(vhost, f)

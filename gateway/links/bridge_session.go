@@ -164,22 +164,22 @@ func (s *bridged) subscribe(retained session.RetainHandling) error {
 	if s.session == nil {
 		return nil
 	}
-	var wishes []session.Subscription
+	var requests []session.Subscription
 	for _, r := range s.a.bridge.out {
 		if s.a.bridge.queuesQoS0 {
 			r.qos = max(r.qos, 1)
 		}
-		if i := slices.IndexFunc(wishes, func(w session.Subscription) bool { return w.Filter == r.filter }); i >= 0 {
-			wishes[i].QoS = max(wishes[i].QoS, r.qos)
+		if i := slices.IndexFunc(requests, func(w session.Subscription) bool { return w.Filter == r.filter }); i >= 0 {
+			requests[i].QoS = max(requests[i].QoS, r.qos)
 			continue
 		}
-		wishes = append(wishes, session.Subscription{Filter: r.filter, QoS: r.qos, NoLocal: true, RetainAsPublished: true, RetainHandling: retained})
+		requests = append(requests, session.Subscription{Filter: r.filter, QoS: r.qos, NoLocal: true, RetainAsPublished: true, RetainHandling: retained})
 	}
-	if len(wishes) > 0 {
-		outcomes, err := s.session.Subscribe(wishes)
+	if len(requests) > 0 {
+		outcomes, err := s.session.Subscribe(requests)
 		for i, o := range outcomes {
 			if o.Err != nil {
-				return fmt.Errorf("subscribing to '%s' on the local broker: %w", wishes[i].Filter, o.Err)
+				return fmt.Errorf("subscribing to '%s' on the local broker: %w", requests[i].Filter, o.Err)
 			}
 		}
 		if err != nil {
@@ -193,8 +193,8 @@ func (s *bridged) subscribe(retained session.RetainHandling) error {
 	return nil
 }
 
-// HasRoom implements session.Sink.
-func (s *bridged) HasRoom() bool {
+// HasCapacity implements session.Sink.
+func (s *bridged) HasCapacity() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b, limit := s.a.bridge, heldMax
@@ -331,7 +331,7 @@ func (s *bridged) store(ctx context.Context, packets []session.Incoming) error {
 	return nil
 }
 
-// mayPass reports whether a refusal is temporary, rather than caused by its message. A lasting
+// mayPass reports whether a refusal is temporary, rather than caused by its message. A permanent
 // refusal that affects only some messages, such as too many retained messages, must not block the
 // others.
 func mayPass(err error) bool {

@@ -26,7 +26,7 @@ type localTarget struct {
 	most    int        // message limit of the next transaction; low while a queue is full
 	guarded []topic.ID // the queues for which that transaction has a condition
 
-	spare *publish.Gathering // a reusable empty batch, or nil; allocating one per batch would create five times the garbage
+	spare *publish.WriteBatch // a reusable empty batch, or nil; allocating one per batch would create five times the garbage
 }
 
 func (s *local) target(a *attempt) (target, error) {
@@ -50,14 +50,14 @@ func (s *local) target(a *attempt) (target, error) {
 
 var errDiskAlarm = errors.New("the disk is full or its alarm is set, so the broker accepts no messages")
 
-func (t *localTarget) obstacle(ctx context.Context) error {
+func (t *localTarget) blocker(ctx context.Context) error {
 	if t.Store.Stats().DiskFull {
 		return errDiskAlarm
 	}
 	if t.queue == nil {
 		return nil
 	}
-	if space, isLimited, err := t.Queues.RoomForImport(ctx, t.queue.Latest()); err == nil && isLimited && space <= 0 {
+	if space, isLimited, err := t.Queues.CapacityForImport(ctx, t.queue.Latest()); err == nil && isLimited && space <= 0 {
 		return &publish.OverflowError{Namespace: t.at.vhost, Queue: t.queue.Name}
 	}
 	return nil
@@ -76,7 +76,7 @@ func (t *localTarget) store(ctx context.Context, held []*heldMessage) (int, erro
 		g := t.spare
 		t.spare = nil
 		if g == nil {
-			g = &publish.Gathering{Log: t.Store, Gate: t.Router.Gate(), Quota: t.Router.Quota(t.at.vhost)}
+			g = &publish.WriteBatch{Log: t.Store, Gate: t.Router.Gate(), Quota: t.Router.Quota(t.at.vhost)}
 		}
 		var plan publish.Plan
 		numbers, err := t.accumulate(g, &plan.Txn, held)
@@ -121,7 +121,7 @@ func (t *localTarget) store(ctx context.Context, held []*heldMessage) (int, erro
 
 // accumulate adds messages to a batch until one cannot be added, and returns why. numbers holds
 // each added message's index in the batch, or -1 if it is routed nowhere.
-func (t *localTarget) accumulate(g *publish.Gathering, txn *logstore.Txn, held []*heldMessage) (numbers []int, err error) {
+func (t *localTarget) accumulate(g *publish.WriteBatch, txn *logstore.Txn, held []*heldMessage) (numbers []int, err error) {
 	t.guarded = t.guarded[:0]
 	now := t.Now().UnixMilli()
 	for _, p := range held {

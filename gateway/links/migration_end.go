@@ -56,7 +56,7 @@ func PreventReplays(c *api.Call, all []Status) error {
 			continue
 		}
 		s.Paused, s.MayReplay = true, true
-		txn := logstore.Txn{If: []logstore.Condition{logstore.KeyIs(keyOf(statePrefix, p), raw)}, Do: storing(c, p, s), MakesRoom: true}
+		txn := logstore.Txn{If: []logstore.Condition{logstore.KeyIs(keyOf(statePrefix, p), raw)}, Do: storing(c, p, s), FreesSpace: true}
 		if _, err := c.Store.Commit(c.Ctx, txn); err != nil {
 			return fmt.Errorf("pausing the link '%s': %w", p.Name, err)
 		}

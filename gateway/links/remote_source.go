@@ -222,13 +222,13 @@ func (o *pumped) hold(m *pump.Delivery) *heldMessage {
 	return p
 }
 
-// Room implements pump.Target. The link does not begin to consume for a target that is known to be
-// blocked, so that restarts during the wait requeue nothing.
-func (o *pumped) Room(ctx context.Context, ask bool) (int, error) {
+// FreeSpace implements pump.Target. The link does not begin to consume for a target that is known
+// to be blocked, so that restarts during the wait requeue nothing.
+func (o *pumped) FreeSpace(ctx context.Context, ask bool) (int, error) {
 	if !ask || o.a.isStream {
 		return math.MaxInt, nil
 	}
-	why := o.a.target.obstacle(ctx)
+	why := o.a.target.blocker(ctx)
 	if why == nil {
 		return math.MaxInt, nil
 	}

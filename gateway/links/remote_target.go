@@ -75,8 +75,8 @@ func (t *remoteTarget) drop() {
 	}
 }
 
-// obstacle returns nil, because AMQP reveals a full queue or an alarm only to a publisher.
-func (t *remoteTarget) obstacle(context.Context) error { return nil }
+// blocker returns nil, because AMQP reveals a full queue or an alarm only to a publisher.
+func (t *remoteTarget) blocker(context.Context) error { return nil }
 
 func (t *remoteTarget) store(ctx context.Context, held []*heldMessage) (int, error) {
 	isDone := func(p *heldMessage) bool { return p.isSent || p.isDropped }
@@ -95,7 +95,7 @@ func (t *remoteTarget) store(ctx context.Context, held []*heldMessage) (int, err
 	case n == 0:
 		return 0, err
 	}
-	if err := t.a.commit(ctx, held[:n], new(publish.Gathering), publish.Plan{}); err != nil {
+	if err := t.a.commit(ctx, held[:n], new(publish.WriteBatch), publish.Plan{}); err != nil {
 		return 0, err
 	}
 	return n, nil

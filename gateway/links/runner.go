@@ -66,7 +66,7 @@ type Runner struct {
 func NewRunner(o Options) *Runner {
 	return &Runner{
 		o: o, b: o.Broker, changed: make(chan struct{}, 1), runs: map[string]*run{}, looked: make(chan struct{}),
-		memory: o.Broker.Store.Memory().Figures().Limit / memoryParts, tls: openRemoteTLS(o.Remotes),
+		memory: o.Broker.Store.Memory().Stats().Limit / memoryParts, tls: openRemoteTLS(o.Remotes),
 	}
 }
 

@@ -38,8 +38,8 @@ type target interface {
 	// store completes the first n messages with attempt.commit or attempt.keep. It returns an error if
 	// it completed none.
 	store(ctx context.Context, held []*heldMessage) (n int, err error)
-	// obstacle returns why the target would refuse any message now, if that is known.
-	obstacle(ctx context.Context) error
+	// blocker returns why the target would refuse any message now, if that is known.
+	blocker(ctx context.Context) error
 }
 
 func (a *attempt) targetAt(s side) error {

@@ -176,7 +176,7 @@ func SetPaused(c *api.Call, p policy.Parameter, paused bool) error {
 	}
 	s.Paused, s.IsImported, s.MayReplay = paused, false, s.MayReplay && paused
 	// This must work on a full disk, because a link may be what fills the disk or what drains it.
-	_, err := c.Store.Commit(c.Ctx, logstore.Txn{Do: storing(c, p, s), MakesRoom: true})
+	_, err := c.Store.Commit(c.Ctx, logstore.Txn{Do: storing(c, p, s), FreesSpace: true})
 	return err
 }
 
@@ -205,7 +205,7 @@ func forget(ctx context.Context, store *logstore.Store, p policy.Parameter, raw 
 	key := keyOf(statePrefix, p)
 	_, err := store.Commit(ctx, logstore.Txn{
 		If: []logstore.Condition{logstore.KeyIs(key, raw)},
-		Do: []logstore.Op{logstore.Remove(key), logstore.Remove(keyOf(progressPrefix, p))}, MakesRoom: true,
+		Do: []logstore.Op{logstore.Remove(key), logstore.Remove(keyOf(progressPrefix, p))}, FreesSpace: true,
 	})
 	if errors.Is(err, logstore.ErrConflict) {
 		return nil

@@ -40,7 +40,7 @@ func TestFiguresAreNamedByTheRules(t *testing.T) {
 
 func TestFiguresComeFromTheSnapshot(t *testing.T) {
 	t.Parallel()
-	s := &Snapshot{Version: "v1", Listeners: []Listener{{"amqp", 1, 2, 3, 4}, {"kafka", 5, 6, 7, 8}}, AMQP: &amqp.Figures{Published: 9}, Kafka: &kafka.Figures{Requests: 10}}
+	s := &Snapshot{Version: "v1", Listeners: []Listener{{"amqp", 1, 2, 3, 4}, {"kafka", 5, 6, 7, 8}}, AMQP: &amqp.Stats{Published: 9}, Kafka: &kafka.Stats{Requests: 10}}
 	s.Store.Syncs, s.Queues.Taken = 11, 12
 	h := Handler(func() *Snapshot { return s })
 	get := func() string {

@@ -52,7 +52,7 @@ func messages(name, help string, ofAMQP func(*Snapshot) int64, others func(*Snap
 }
 
 // splitOff moves the AMQP 1.0 part of a byProtocol row to its own label value.
-func splitOff(r row, part func(*amqp10.Figures) int64) row {
+func splitOff(r row, part func(*amqp10.Stats) int64) row {
 	whole := r.read
 	r.read = func(s *Snapshot, out func(float64, ...string)) {
 		whole(s, func(value float64, labels ...string) {
@@ -108,9 +108,9 @@ func messageSizes(s *Snapshot) []distribution {
 
 var (
 	unroutableDropped = withSTOMP(splitOff(messages("unroutable_dropped", "Unroutable messages dropped.", func(s *Snapshot) int64 { return s.AMQP.Unroutable - s.AMQP.Returned }, nil),
-		func(f *amqp10.Figures) int64 { return f.Unroutable - f.Returned }), stompUnroutable)
+		func(f *amqp10.Stats) int64 { return f.Unroutable - f.Returned }), stompUnroutable)
 	unroutableReturned = splitOff(messages("unroutable_returned", "Unroutable messages returned.", func(s *Snapshot) int64 { return s.AMQP.Returned }, nil),
-		func(f *amqp10.Figures) int64 { return f.Returned })
+		func(f *amqp10.Stats) int64 { return f.Returned })
 )
 
 var nodeRows = []row{
@@ -137,9 +137,9 @@ var nodeRows = []row{
 	gauge("rabbitmq_resident_memory_limit_bytes", "The memory limit of the Go runtime.", func(s *Snapshot) int64 { return s.Node.MemoryMax }),
 	gauge("rabbitmq_process_open_fds", "Open files and sockets.", func(s *Snapshot) int64 { return s.Node.FilesUsed }),
 	gauge("rabbitmq_process_max_fds", "The limit on open files.", func(s *Snapshot) int64 { return s.Node.FilesMax }),
-	gauge("rabbitmq_disk_space_available_bytes", "As polylog_disk_free_bytes.", func(s *Snapshot) int64 { return s.Store.Room.Free }),
-	gauge("rabbitmq_disk_space_available_limit_bytes", "As polylog_disk_free_min_bytes.", func(s *Snapshot) int64 { return s.Store.Room.Min }),
-	gauge("rabbitmq_alarms_free_disk_space_watermark", "As polylog_disk_alarm.", func(s *Snapshot) int64 { return one(s.Store.Room.Alarm) }),
+	gauge("rabbitmq_disk_space_available_bytes", "As polylog_disk_free_bytes.", func(s *Snapshot) int64 { return s.Store.FreeSpace.Free }),
+	gauge("rabbitmq_disk_space_available_limit_bytes", "As polylog_disk_free_min_bytes.", func(s *Snapshot) int64 { return s.Store.FreeSpace.Min }),
+	gauge("rabbitmq_alarms_free_disk_space_watermark", "As polylog_disk_alarm.", func(s *Snapshot) int64 { return one(s.Store.FreeSpace.Alarm) }),
 	gauge("rabbitmq_alarms_memory_used_watermark", "1 while requests or deliveries wait for memory.",
 		func(s *Snapshot) int64 { return one(s.Memory.Waiting > 0) }),
 
@@ -162,14 +162,14 @@ var nodeRows = []row{
 	counter("rabbitmq_queues_deleted_total", "Queues and topics deleted.", func(s *Snapshot) int64 { return s.Node.Topics.Deleted }),
 
 	splitOff(byProtocol(Gauge, "publishers", "Open channels that have published.", func(s *Snapshot) int64 { return s.Node.Inflow.Publishers }, nil),
-		func(f *amqp10.Figures) int64 { return f.Publishers }),
+		func(f *amqp10.Stats) int64 { return f.Publishers }),
 	withSTOMP(splitOff(byProtocol(Gauge, "consumers", "Consumers.", func(s *Snapshot) int64 { return s.AMQP.Consumers }, nil),
-		func(f *amqp10.Figures) int64 { return f.Consumers }), stompSubscriptions),
+		func(f *amqp10.Stats) int64 { return f.Consumers }), stompSubscriptions),
 	withSTOMP(splitOff(messages("received", "Messages taken from publishers of all protocols.", func(s *Snapshot) int64 { return s.AMQP.Published }, receivedByOthers),
-		func(f *amqp10.Figures) int64 { return f.Published }), stompPublished),
+		func(f *amqp10.Stats) int64 { return f.Published }), stompPublished),
 	messages("received_confirm", "Messages published on channels with confirms.", func(s *Snapshot) int64 { return s.Node.Inflow.WithConfirm }, nil),
 	withSTOMP(splitOff(messages("confirmed", "Messages confirmed or refused to publishers.", func(s *Snapshot) int64 { return s.AMQP.Confirmed + s.AMQP.Refused }, nil),
-		func(f *amqp10.Figures) int64 { return f.Confirmed + f.Refused }), stompConfirmed),
+		func(f *amqp10.Stats) int64 { return f.Confirmed + f.Refused }), stompConfirmed),
 	messages("routed", "Copies of published messages in queues.", func(s *Snapshot) int64 { return s.Node.Inflow.Routed }, nil),
 	unroutableDropped, unroutableReturned,
 	messages("delivered", "Messages sent to clients of all protocols.", func(s *Snapshot) int64 { return s.Node.Topics.Out() }, deliveredByOthers),
@@ -180,5 +180,5 @@ var nodeRows = []row{
 	messages("get_empty", "Gets that found their queue empty.", event(topic.GotNothing), nil),
 	messages("redelivered", "Deliveries marked as redelivered.", event(topic.Redelivered), nil),
 	withSTOMP(splitOff(messages("acknowledged", "Messages acknowledged by consumers.", func(s *Snapshot) int64 { return s.AMQP.Acknowledged }, nil),
-		func(f *amqp10.Figures) int64 { return f.Acknowledged }), stompAcknowledged),
+		func(f *amqp10.Stats) int64 { return f.Acknowledged }), stompAcknowledged),
 }

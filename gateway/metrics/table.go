@@ -37,21 +37,21 @@ type Snapshot struct {
 	Failed      bool // the log accepts no more writes
 	Listeners   []Listener
 	Store       logstore.Stats
-	Memory      budget.Figures
-	Queues      queue.Figures
+	Memory      budget.Stats
+	Queues      queue.Stats
 	Deaths      []queue.DeathCount
 	Ends        []topic.EndCount
 	Misses      []topic.MissCount
-	Misfits     []schema.Tally
-	Groups      group.Figures
-	Delays      delay.Figures
+	Violations  []schema.Tally
+	Groups      group.Stats
+	Delays      delay.Stats
 	Links       Links
-	AMQP        *amqp.Figures // covers both AMQP versions
-	AMQP10      amqp10.Figures
-	Kafka       *kafka.Figures
-	MQTT        *mqtt.Figures
-	STOMP       *stomp.Figures
-	Cluster     *cluster.Figures
+	AMQP        *amqp.Stats // covers both AMQP versions
+	AMQP10      amqp10.Stats
+	Kafka       *kafka.Stats
+	MQTT        *mqtt.Stats
+	STOMP       *stomp.Stats
+	Cluster     *cluster.Stats
 	TLS         TLS
 	Tier        *Tier
 
@@ -127,7 +127,7 @@ func perListener(kind Kind, name, help string, read func(l *Listener) int64) row
 }
 
 // ofAMQP10 returns a row about AMQP 1.0 only. It is present while AMQP is enabled.
-func ofAMQP10(kind Kind, name, help string, read func(f *amqp10.Figures) int64) row {
+func ofAMQP10(kind Kind, name, help string, read func(f *amqp10.Stats) int64) row {
 	return row{Description{name, help, kind, nil}, func(s *Snapshot, out func(float64, ...string)) {
 		if s.AMQP != nil {
 			out(float64(read(&s.AMQP10)))
@@ -136,7 +136,7 @@ func ofAMQP10(kind Kind, name, help string, read func(f *amqp10.Figures) int64) 
 }
 
 // ofAMQP returns a row that is present while AMQP is enabled.
-func ofAMQP(kind Kind, name, help string, read func(f *amqp.Figures) int64) row {
+func ofAMQP(kind Kind, name, help string, read func(f *amqp.Stats) int64) row {
 	return row{Description{name, help, kind, nil}, func(s *Snapshot, out func(float64, ...string)) {
 		if s.AMQP != nil {
 			out(float64(read(s.AMQP)))
@@ -145,7 +145,7 @@ func ofAMQP(kind Kind, name, help string, read func(f *amqp.Figures) int64) row 
 }
 
 // ofKafka returns a row that is present while Kafka is enabled.
-func ofKafka(kind Kind, name, help string, read func(f *kafka.Figures) int64) row {
+func ofKafka(kind Kind, name, help string, read func(f *kafka.Stats) int64) row {
 	return row{Description{name, help, kind, nil}, func(s *Snapshot, out func(float64, ...string)) {
 		if s.Kafka != nil {
 			out(float64(read(s.Kafka)))
@@ -154,7 +154,7 @@ func ofKafka(kind Kind, name, help string, read func(f *kafka.Figures) int64) ro
 }
 
 // ofCluster returns a row that is present on a cluster node.
-func ofCluster(kind Kind, name, help string, read func(f *cluster.Figures) int64) row {
+func ofCluster(kind Kind, name, help string, read func(f *cluster.Stats) int64) row {
 	return row{Description{name, help, kind, nil}, func(s *Snapshot, out func(float64, ...string)) {
 		if s.Cluster != nil {
 			out(float64(read(s.Cluster)))
@@ -213,22 +213,22 @@ var rows = append([]row{
 	gauge("polylog_log_damaged_files", "Damaged files that are not healed.", func(s *Snapshot) int64 { return s.Store.DamagedFiles }),
 	counter("polylog_log_healed_files_total", "Damaged files that were healed. If not 0, check the disk.", func(s *Snapshot) int64 { return s.Store.HealedFiles }),
 	counter("polylog_log_scrubs_total", "Completed scrubs of the whole log.", func(s *Snapshot) int64 { return s.Store.ScrubPasses }),
-	gauge("polylog_disk_free_bytes", "Free space on the disk of the data directory.", func(s *Snapshot) int64 { return s.Store.Room.Free }),
-	gauge("polylog_disk_free_min_bytes", "The threshold of the disk alarm; 0 if there is none.", func(s *Snapshot) int64 { return s.Store.Room.Min }),
-	gauge("polylog_disk_alarm", "1 while this node's disk blocks publishers.", func(s *Snapshot) int64 { return one(s.Store.Room.Alarm) }),
+	gauge("polylog_disk_free_bytes", "Free space on the disk of the data directory.", func(s *Snapshot) int64 { return s.Store.FreeSpace.Free }),
+	gauge("polylog_disk_free_min_bytes", "The threshold of the disk alarm; 0 if there is none.", func(s *Snapshot) int64 { return s.Store.FreeSpace.Min }),
+	gauge("polylog_disk_alarm", "1 while this node's disk blocks publishers.", func(s *Snapshot) int64 { return one(s.Store.FreeSpace.Alarm) }),
 
-	ofCluster(Gauge, "polylog_cluster_live_nodes", "Nodes that have neither stopped nor been declared gone.", func(f *cluster.Figures) int64 { return f.Live }),
+	ofCluster(Gauge, "polylog_cluster_live_nodes", "Nodes that have neither stopped nor been declared gone.", func(f *cluster.Stats) int64 { return f.Live }),
 	ofCluster(Gauge, "polylog_cluster_tolerated_failures", "How many more nodes may fail, whichever they are, while writes go on. It is a few seconds old.",
-		func(f *cluster.Figures) int64 { return f.Tolerates }),
-	ofCluster(Gauge, "polylog_cluster_leader", "1 on the leader, which runs retention, expiry and delays for the cluster.", func(f *cluster.Figures) int64 { return one(f.Leads) }),
-	ofCluster(Gauge, "polylog_cluster_available", "1 while this node takes writes, 0 while it cannot write to a majority.", func(f *cluster.Figures) int64 { return one(f.Available) }),
-	ofCluster(Gauge, "polylog_cluster_nodes", "Nodes of the cluster, running or not, until they are removed.", func(f *cluster.Figures) int64 { return f.Members }),
-	ofCluster(Gauge, "polylog_cluster_last_entry", "The last entry of the replicated log that this node has received.", func(f *cluster.Figures) int64 { return int64(f.Last) }),
-	ofCluster(Gauge, "polylog_cluster_lag_entries", "Entries of the replicated log that this node has not received yet.", func(f *cluster.Figures) int64 { return int64(f.Behind) }),
-	ofCluster(Gauge, "polylog_cluster_lag_proposals", "Transactions that this node has received and not applied yet.", func(f *cluster.Figures) int64 { return f.Pending }),
-	ofCluster(Gauge, "polylog_cluster_waiting_bytes", "Bytes that this node has proposed and that are not replicated yet.", func(f *cluster.Figures) int64 { return f.Waiting }),
-	ofCluster(Gauge, "polylog_cluster_needed_entry", "The first entry of the replicated log that this node may read again. Entries before the lowest of all nodes are trimmed.", func(f *cluster.Figures) int64 { return int64(f.Need) }),
-	ofCluster(Gauge, "polylog_cluster_order_bytes", "Size of the replicated log on each node that has a copy, as the leader last saw it; 0 elsewhere.", func(f *cluster.Figures) int64 { return f.OrderBytes }),
+		func(f *cluster.Stats) int64 { return f.Tolerates }),
+	ofCluster(Gauge, "polylog_cluster_leader", "1 on the leader, which runs retention, expiry and delays for the cluster.", func(f *cluster.Stats) int64 { return one(f.Leads) }),
+	ofCluster(Gauge, "polylog_cluster_available", "1 while this node takes writes, 0 while it cannot write to a majority.", func(f *cluster.Stats) int64 { return one(f.Available) }),
+	ofCluster(Gauge, "polylog_cluster_nodes", "Nodes of the cluster, running or not, until they are removed.", func(f *cluster.Stats) int64 { return f.Members }),
+	ofCluster(Gauge, "polylog_cluster_last_entry", "The last entry of the replicated log that this node has received.", func(f *cluster.Stats) int64 { return int64(f.Last) }),
+	ofCluster(Gauge, "polylog_cluster_lag_entries", "Entries of the replicated log that this node has not received yet.", func(f *cluster.Stats) int64 { return int64(f.Behind) }),
+	ofCluster(Gauge, "polylog_cluster_lag_proposals", "Transactions that this node has received and not applied yet.", func(f *cluster.Stats) int64 { return f.Pending }),
+	ofCluster(Gauge, "polylog_cluster_waiting_bytes", "Bytes that this node has proposed and that are not replicated yet.", func(f *cluster.Stats) int64 { return f.Waiting }),
+	ofCluster(Gauge, "polylog_cluster_needed_entry", "The first entry of the replicated log that this node may read again. Entries before the lowest of all nodes are trimmed.", func(f *cluster.Stats) int64 { return int64(f.Need) }),
+	ofCluster(Gauge, "polylog_cluster_order_bytes", "Size of the replicated log on each node that has a copy, as the leader last saw it; 0 elsewhere.", func(f *cluster.Stats) int64 { return f.OrderBytes }),
 	{
 		Description{"polylog_cluster_clock_offset_seconds", "How far this machine's clock is ahead of the majority's. Beyond one second either way, the node uses the majority's time.", Gauge, nil},
 		func(s *Snapshot, out func(float64, ...string)) {
@@ -245,18 +245,18 @@ var rows = append([]row{
 			}
 		},
 	},
-	ofCluster(Counter, "polylog_cluster_resent_total", "Chunks of transactions that this node sent more than once.", func(f *cluster.Figures) int64 { return f.Resent }),
+	ofCluster(Counter, "polylog_cluster_resent_total", "Chunks of transactions that this node sent more than once.", func(f *cluster.Stats) int64 { return f.Resent }),
 	ofCluster(Gauge, "polylog_cluster_body_bytes", "Size of the large chunks (bodies) that this node keeps beside the replicated log.",
-		func(f *cluster.Figures) int64 { return f.BodyBytes }),
+		func(f *cluster.Stats) int64 { return f.BodyBytes }),
 	ofCluster(Counter, "polylog_cluster_bodies_sent_total", "Bodies that this node sent to the other nodes directly.",
-		func(f *cluster.Figures) int64 { return f.BodiesSent }),
+		func(f *cluster.Stats) int64 { return f.BodiesSent }),
 	ofCluster(Counter, "polylog_cluster_bodies_inlined_total", "Sent bodies that no majority stored within a second, and that went through the replicated log instead.",
-		func(f *cluster.Figures) int64 { return f.BodiesInlined }),
+		func(f *cluster.Stats) int64 { return f.BodiesInlined }),
 	ofCluster(Counter, "polylog_cluster_bodies_fetched_total", "Bodies that this node lacked and fetched from another node.",
-		func(f *cluster.Figures) int64 { return f.BodiesFetched }),
+		func(f *cluster.Stats) int64 { return f.BodiesFetched }),
 	ofCluster(Counter, "polylog_cluster_bodies_damaged_total", "Bodies that this node found damaged, on its disk or on arrival.",
-		func(f *cluster.Figures) int64 { return f.BodiesDamaged }),
-	ofCluster(Counter, "polylog_cluster_refused_total", "Chunks ignored as duplicates, out of order, or from a fenced node.", func(f *cluster.Figures) int64 { return f.Refused }),
+		func(f *cluster.Stats) int64 { return f.BodiesDamaged }),
+	ofCluster(Counter, "polylog_cluster_refused_total", "Chunks ignored as duplicates, out of order, or from a fenced node.", func(f *cluster.Stats) int64 { return f.Refused }),
 
 	gauge("polylog_queues", "Queues in use: with consumers, or with messages delivered and not settled.", func(s *Snapshot) int64 { return s.Queues.Queues }),
 	gauge("polylog_queue_consumers", "Consumers of queues.", func(s *Snapshot) int64 { return s.Queues.Consumers }),
@@ -265,9 +265,9 @@ var rows = append([]row{
 	gauge("polylog_queue_parked_messages", "Dead letters that wait until their target takes them, in the whole cluster.", func(s *Snapshot) int64 { return s.Queues.Parked }),
 	counter("polylog_queue_taken_total", "Messages handed to consumers.", func(s *Snapshot) int64 { return s.Queues.Taken }),
 	counter("polylog_queue_dealt_total", "Messages handed to consumers in a cluster without a further round of the replicated log.",
-		func(s *Snapshot) int64 { return s.Queues.Dealt }),
+		func(s *Snapshot) int64 { return s.Queues.Assigned }),
 	counter("polylog_queue_slid_total", "Messages claimed in a cluster by sliding takes, which do not conflict with other nodes.",
-		func(s *Snapshot) int64 { return s.Queues.Slid }),
+		func(s *Snapshot) int64 { return s.Queues.RangeClaimed }),
 	counter("polylog_queue_settled_total", "Messages acknowledged, or taken without acknowledgement.", func(s *Snapshot) int64 { return s.Queues.Settled }),
 	counter("polylog_queue_returned_total", "Messages requeued.", func(s *Snapshot) int64 { return s.Queues.Returned }),
 	counter("polylog_queue_discarded_total", "Messages rejected without requeue.", func(s *Snapshot) int64 { return s.Queues.Discarded }),
@@ -295,32 +295,32 @@ var rows = append([]row{
 	counter("polylog_delayed_released_total", "Delayed messages that were due and had a queue.", func(s *Snapshot) int64 { return s.Delays.Released }),
 	counter("polylog_delayed_dropped_total", "Delayed messages that were due and had no queue.", func(s *Snapshot) int64 { return s.Delays.Dropped }),
 
-	ofAMQP(Gauge, "polylog_amqp_channels", "Open channels.", func(f *amqp.Figures) int64 { return f.Channels }),
-	ofAMQP(Gauge, "polylog_amqp_consumers", "Consumers.", func(f *amqp.Figures) int64 { return f.Consumers }),
-	ofAMQP(Counter, "polylog_amqp_handshakes_failed_total", "Connections that ended before they were open.", func(f *amqp.Figures) int64 { return f.HandshakesFailed }),
-	ofAMQP(Counter, "polylog_amqp_logins_refused_total", "Connections refused for their user, password or vhost.", func(f *amqp.Figures) int64 { return f.LoginsRefused }),
-	ofAMQP(Counter, "polylog_amqp_heartbeats_missed_total", "Connections closed because the client was silent.", func(f *amqp.Figures) int64 { return f.HeartbeatsMissed }),
-	ofAMQP(Counter, "polylog_amqp_slow_clients_total", "Connections closed because the client did not read.", func(f *amqp.Figures) int64 { return f.SlowClients }),
-	ofAMQP(Counter, "polylog_amqp_connection_errors_total", "Connections closed with an error.", func(f *amqp.Figures) int64 { return f.ConnectionErrors }),
-	ofAMQP(Counter, "polylog_amqp_channel_errors_total", "Channels closed with an error.", func(f *amqp.Figures) int64 { return f.ChannelErrors }),
-	ofAMQP(Counter, "polylog_amqp_received_bytes_total", "Bytes read.", func(f *amqp.Figures) int64 { return f.BytesRead }),
-	ofAMQP(Counter, "polylog_amqp_sent_bytes_total", "Bytes written.", func(f *amqp.Figures) int64 { return f.BytesWritten }),
-	ofAMQP(Counter, "polylog_amqp_published_total", "Messages taken from publishers.", func(f *amqp.Figures) int64 { return f.Published }),
-	ofAMQP(Counter, "polylog_amqp_confirmed_total", "Messages confirmed to publishers.", func(f *amqp.Figures) int64 { return f.Confirmed }),
-	ofAMQP(Counter, "polylog_amqp_refused_total", "Messages refused to publishers (basic.nack).", func(f *amqp.Figures) int64 { return f.Refused }),
-	ofAMQP(Counter, "polylog_amqp_unroutable_total", "Messages routed to no queue.", func(f *amqp.Figures) int64 { return f.Unroutable }),
+	ofAMQP(Gauge, "polylog_amqp_channels", "Open channels.", func(f *amqp.Stats) int64 { return f.Channels }),
+	ofAMQP(Gauge, "polylog_amqp_consumers", "Consumers.", func(f *amqp.Stats) int64 { return f.Consumers }),
+	ofAMQP(Counter, "polylog_amqp_handshakes_failed_total", "Connections that ended before they were open.", func(f *amqp.Stats) int64 { return f.HandshakesFailed }),
+	ofAMQP(Counter, "polylog_amqp_logins_refused_total", "Connections refused for their user, password or vhost.", func(f *amqp.Stats) int64 { return f.LoginsRefused }),
+	ofAMQP(Counter, "polylog_amqp_heartbeats_missed_total", "Connections closed because the client was silent.", func(f *amqp.Stats) int64 { return f.HeartbeatsMissed }),
+	ofAMQP(Counter, "polylog_amqp_slow_clients_total", "Connections closed because the client did not read.", func(f *amqp.Stats) int64 { return f.SlowClients }),
+	ofAMQP(Counter, "polylog_amqp_connection_errors_total", "Connections closed with an error.", func(f *amqp.Stats) int64 { return f.ConnectionErrors }),
+	ofAMQP(Counter, "polylog_amqp_channel_errors_total", "Channels closed with an error.", func(f *amqp.Stats) int64 { return f.ChannelErrors }),
+	ofAMQP(Counter, "polylog_amqp_received_bytes_total", "Bytes read.", func(f *amqp.Stats) int64 { return f.BytesRead }),
+	ofAMQP(Counter, "polylog_amqp_sent_bytes_total", "Bytes written.", func(f *amqp.Stats) int64 { return f.BytesWritten }),
+	ofAMQP(Counter, "polylog_amqp_published_total", "Messages taken from publishers.", func(f *amqp.Stats) int64 { return f.Published }),
+	ofAMQP(Counter, "polylog_amqp_confirmed_total", "Messages confirmed to publishers.", func(f *amqp.Stats) int64 { return f.Confirmed }),
+	ofAMQP(Counter, "polylog_amqp_refused_total", "Messages refused to publishers (basic.nack).", func(f *amqp.Stats) int64 { return f.Refused }),
+	ofAMQP(Counter, "polylog_amqp_unroutable_total", "Messages routed to no queue.", func(f *amqp.Stats) int64 { return f.Unroutable }),
 	ofAMQP(Counter, "polylog_amqp_unbound_total", "Unroutable messages dropped, without late replies, Celery's events and JMS topics.",
-		func(f *amqp.Figures) int64 { return f.Unbound }),
-	ofAMQP(Counter, "polylog_amqp_unroutable_returned_total", "Unroutable messages returned (basic.return).", func(f *amqp.Figures) int64 { return f.Returned }),
-	ofAMQP(Counter, "polylog_amqp_delivered_total", "Messages sent to consumers.", func(f *amqp.Figures) int64 { return f.Delivered }),
-	ofAMQP(Counter, "polylog_amqp_got_total", "Messages sent in answer to basic.get.", func(f *amqp.Figures) int64 { return f.Got }),
-	ofAMQP(Counter, "polylog_amqp_got_nothing_total", "basic.get on an empty queue.", func(f *amqp.Figures) int64 { return f.GotNothing }),
-	ofAMQP(Counter, "polylog_amqp_acknowledged_total", "Messages acknowledged by consumers.", func(f *amqp.Figures) int64 { return f.Acknowledged }),
-	ofAMQP(Counter, "polylog_amqp_requeued_total", "Messages that consumers requeued.", func(f *amqp.Figures) int64 { return f.Requeued }),
-	ofAMQP(Counter, "polylog_amqp_rejected_total", "Messages rejected without requeue.", func(f *amqp.Figures) int64 { return f.Rejected }),
-	ofAMQP(Counter, "polylog_amqp_publish_commits_total", "Transactions that published. polylog_amqp_published_total divided by it is how many messages share one.", func(f *amqp.Figures) int64 { return f.PublishCommits }),
-	ofAMQP(Counter, "polylog_amqp_settle_commits_total", "Transactions that acknowledged, requeued or rejected.", func(f *amqp.Figures) int64 { return f.SettleCommits }),
-	ofAMQP(Counter, "polylog_amqp_publishers_blocked_total", "Times that a publisher waited for disk space, or over a second for memory.", func(f *amqp.Figures) int64 { return f.PublishersBlocked }),
+		func(f *amqp.Stats) int64 { return f.Unbound }),
+	ofAMQP(Counter, "polylog_amqp_unroutable_returned_total", "Unroutable messages returned (basic.return).", func(f *amqp.Stats) int64 { return f.Returned }),
+	ofAMQP(Counter, "polylog_amqp_delivered_total", "Messages sent to consumers.", func(f *amqp.Stats) int64 { return f.Delivered }),
+	ofAMQP(Counter, "polylog_amqp_got_total", "Messages sent in answer to basic.get.", func(f *amqp.Stats) int64 { return f.Got }),
+	ofAMQP(Counter, "polylog_amqp_got_nothing_total", "basic.get on an empty queue.", func(f *amqp.Stats) int64 { return f.GotNothing }),
+	ofAMQP(Counter, "polylog_amqp_acknowledged_total", "Messages acknowledged by consumers.", func(f *amqp.Stats) int64 { return f.Acknowledged }),
+	ofAMQP(Counter, "polylog_amqp_requeued_total", "Messages that consumers requeued.", func(f *amqp.Stats) int64 { return f.Requeued }),
+	ofAMQP(Counter, "polylog_amqp_rejected_total", "Messages rejected without requeue.", func(f *amqp.Stats) int64 { return f.Rejected }),
+	ofAMQP(Counter, "polylog_amqp_publish_commits_total", "Transactions that published. polylog_amqp_published_total divided by it is how many messages share one.", func(f *amqp.Stats) int64 { return f.PublishCommits }),
+	ofAMQP(Counter, "polylog_amqp_settle_commits_total", "Transactions that acknowledged, requeued or rejected.", func(f *amqp.Stats) int64 { return f.SettleCommits }),
+	ofAMQP(Counter, "polylog_amqp_publishers_blocked_total", "Times that a publisher waited for disk space, or over a second for memory.", func(f *amqp.Stats) int64 { return f.PublishersBlocked }),
 	{Description{"polylog_amqp_connections", "Open connections by the version of AMQP. The other AMQP metrics count both versions, and a session of 1.0 as a channel.", Gauge, []string{"version"}},
 		func(s *Snapshot, out func(float64, ...string)) {
 			if s.AMQP != nil {
@@ -328,23 +328,23 @@ var rows = append([]row{
 				out(float64(s.AMQP10.Connections), "1.0")
 			}
 		}},
-	ofAMQP10(Gauge, "polylog_amqp_sessions", "Open sessions of AMQP 1.0.", func(f *amqp10.Figures) int64 { return f.Sessions }),
-	ofAMQP10(Gauge, "polylog_amqp_links", "Attached links of AMQP 1.0.", func(f *amqp10.Figures) int64 { return f.Links }),
-	ofAMQP10(Counter, "polylog_amqp_link_errors_total", "Links that were refused, or detached with an error.", func(f *amqp10.Figures) int64 { return f.LinkErrors }),
-	ofAMQP10(Counter, "polylog_amqp_link_published_total", "Messages taken from publishers of AMQP 1.0.", func(f *amqp10.Figures) int64 { return f.Published }),
-	ofAMQP10(Counter, "polylog_amqp_link_delivered_total", "Messages sent to consumers of AMQP 1.0.", func(f *amqp10.Figures) int64 { return f.Delivered }),
+	ofAMQP10(Gauge, "polylog_amqp_sessions", "Open sessions of AMQP 1.0.", func(f *amqp10.Stats) int64 { return f.Sessions }),
+	ofAMQP10(Gauge, "polylog_amqp_links", "Attached links of AMQP 1.0.", func(f *amqp10.Stats) int64 { return f.Links }),
+	ofAMQP10(Counter, "polylog_amqp_link_errors_total", "Links that were refused, or detached with an error.", func(f *amqp10.Stats) int64 { return f.LinkErrors }),
+	ofAMQP10(Counter, "polylog_amqp_link_published_total", "Messages taken from publishers of AMQP 1.0.", func(f *amqp10.Stats) int64 { return f.Published }),
+	ofAMQP10(Counter, "polylog_amqp_link_delivered_total", "Messages sent to consumers of AMQP 1.0.", func(f *amqp10.Stats) int64 { return f.Delivered }),
 
-	ofKafka(Counter, "polylog_kafka_requests_total", "Requests.", func(f *kafka.Figures) int64 { return f.Requests }),
-	ofKafka(Counter, "polylog_kafka_broken_connections_total", "Connections closed for bad input.", func(f *kafka.Figures) int64 { return f.RequestErrors }),
-	ofKafka(Counter, "polylog_kafka_received_bytes_total", "Bytes of requests.", func(f *kafka.Figures) int64 { return f.BytesIn }),
-	ofKafka(Counter, "polylog_kafka_sent_bytes_total", "Bytes of answers.", func(f *kafka.Figures) int64 { return f.BytesOut }),
-	ofKafka(Counter, "polylog_kafka_produced_batches_total", "Batches produced.", func(f *kafka.Figures) int64 { return f.ProducedBatches }),
-	ofKafka(Counter, "polylog_kafka_produced_records_total", "Records produced.", func(f *kafka.Figures) int64 { return f.ProducedRecords }),
-	ofKafka(Counter, "polylog_kafka_produced_bytes_total", "Bytes of batches produced.", func(f *kafka.Figures) int64 { return f.ProducedBytes }),
-	ofKafka(Counter, "polylog_kafka_fetched_bytes_total", "Bytes of batches fetched.", func(f *kafka.Figures) int64 { return f.FetchedBytes }),
-	ofKafka(Counter, "polylog_kafka_fetches_waited_total", "Fetches that had to wait for records.", func(f *kafka.Figures) int64 { return f.FetchesWaited }),
-	ofKafka(Gauge, "polylog_kafka_fetch_sessions", "Fetch sessions held.", func(f *kafka.Figures) int64 { return f.FetchSessions }),
-	ofKafka(Counter, "polylog_kafka_fetch_sessions_evicted_total", "Fetch sessions evicted.", func(f *kafka.Figures) int64 { return f.FetchEvictions }),
+	ofKafka(Counter, "polylog_kafka_requests_total", "Requests.", func(f *kafka.Stats) int64 { return f.Requests }),
+	ofKafka(Counter, "polylog_kafka_broken_connections_total", "Connections closed for bad input.", func(f *kafka.Stats) int64 { return f.RequestErrors }),
+	ofKafka(Counter, "polylog_kafka_received_bytes_total", "Bytes of requests.", func(f *kafka.Stats) int64 { return f.BytesIn }),
+	ofKafka(Counter, "polylog_kafka_sent_bytes_total", "Bytes of answers.", func(f *kafka.Stats) int64 { return f.BytesOut }),
+	ofKafka(Counter, "polylog_kafka_produced_batches_total", "Batches produced.", func(f *kafka.Stats) int64 { return f.ProducedBatches }),
+	ofKafka(Counter, "polylog_kafka_produced_records_total", "Records produced.", func(f *kafka.Stats) int64 { return f.ProducedRecords }),
+	ofKafka(Counter, "polylog_kafka_produced_bytes_total", "Bytes of batches produced.", func(f *kafka.Stats) int64 { return f.ProducedBytes }),
+	ofKafka(Counter, "polylog_kafka_fetched_bytes_total", "Bytes of batches fetched.", func(f *kafka.Stats) int64 { return f.FetchedBytes }),
+	ofKafka(Counter, "polylog_kafka_fetches_waited_total", "Fetches that had to wait for records.", func(f *kafka.Stats) int64 { return f.FetchesWaited }),
+	ofKafka(Gauge, "polylog_kafka_fetch_sessions", "Fetch sessions held.", func(f *kafka.Stats) int64 { return f.FetchSessions }),
+	ofKafka(Counter, "polylog_kafka_fetch_sessions_evicted_total", "Fetch sessions evicted.", func(f *kafka.Stats) int64 { return f.FetchEvictions }),
 	counter("polylog_transactions_committed_total", "Transactions committed.", func(s *Snapshot) int64 { return s.Transactions.Committed }),
 	counter("polylog_transactions_aborted_total", "Transactions aborted by their producer or its successor.", func(s *Snapshot) int64 { return s.Transactions.Aborted }),
 	counter("polylog_transactions_timed_out_total", "Transactions aborted after their timeout.", func(s *Snapshot) int64 { return s.Transactions.TimedOut }),

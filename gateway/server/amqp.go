@@ -42,7 +42,7 @@ func (g *Gateway) amqpTraffic() *traffic {
 	if g.amqp == nil {
 		return nil
 	}
-	f := g.amqp.Figures()
+	f := g.amqp.Stats()
 	return &traffic{
 		connections: f.Connections, in: f.Published, out: f.Delivered + f.Got, bytesIn: f.BytesRead, bytesOut: f.BytesWritten,
 		counters: map[string]int64{
@@ -86,14 +86,14 @@ func (f *amqpFront) Drain(ctx context.Context) error {
 	return errors.Join(f.Server.Drain(ctx), <-other)
 }
 
-// Figures returns the statistics of both versions, added up. An AMQP 1.0 session counts as a
+// Stats returns the statistics of both versions, added up. An AMQP 1.0 session counts as a
 // channel.
-func (f *amqpFront) Figures() amqp.Figures { return f.statsWith(f.v1.Figures()) }
+func (f *amqpFront) Stats() amqp.Stats { return f.statsWith(f.v1.Stats()) }
 
-// statsWith is like Figures, but uses the given AMQP 1.0 statistics, so that the caller can
+// statsWith is like Stats, but uses the given AMQP 1.0 statistics, so that the caller can
 // subtract exactly those.
-func (f *amqpFront) statsWith(v1 amqp10.Figures) amqp.Figures {
-	sum := f.Server.Figures()
+func (f *amqpFront) statsWith(v1 amqp10.Stats) amqp.Stats {
+	sum := f.Server.Stats()
 	sum.Connections += v1.Connections
 	sum.Channels += v1.Sessions
 	sum.Consumers += v1.Consumers

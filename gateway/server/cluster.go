@@ -69,7 +69,7 @@ func clusterOptions(c *config.Config) cluster.Options {
 // listening sockets must already be open, because the join announces their addresses.
 func (g *Gateway) joinCluster(ctx context.Context) error {
 	if fault := g.opts.peer.Fault(); fault != nil { // wait here, where the HTTP server can report the cause
-		return errors.Join(fault, g.opts.peer.AwaitRoom(ctx))
+		return errors.Join(fault, g.opts.peer.AwaitDiskSpace(ctx))
 	}
 	dir, err := filepath.Abs(g.plan.store.Dir)
 	if err != nil {

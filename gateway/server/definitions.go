@@ -60,7 +60,7 @@ func (g *Gateway) loadDefinitions(ctx, loops context.Context) error {
 	if err == nil {
 		err = definitions.Load(g.asTask(ctx, definitionsAuthor), g.stats.Broker, definitionsAuthor, text)
 	}
-	if g.node != nil && errors.Is(err, definitions.ErrUnfinished) || definitions.LacksRoom(err) {
+	if g.node != nil && errors.Is(err, definitions.ErrUnfinished) || definitions.LacksSpace(err) {
 		g.log.Warn("the broker cannot accept the definitions yet; they will be imported as soon as it can", zap.String("file", file), zap.Error(err))
 		g.loops.Go(func() { g.retryDefinitions(loops, text) })
 		return nil
@@ -81,7 +81,7 @@ func (g *Gateway) retryDefinitions(ctx context.Context, text []byte) {
 		switch err := definitions.Load(g.asTask(ctx, definitionsAuthor), g.stats.Broker, definitionsAuthor, text); {
 		case err == nil || ctx.Err() != nil:
 			return
-		case errors.Is(err, definitions.ErrUnfinished), definitions.LacksRoom(err):
+		case errors.Is(err, definitions.ErrUnfinished), definitions.LacksSpace(err):
 			g.log.Warn("cannot import the definitions; will retry", zap.Error(err))
 		default:
 			g.log.Error("the definitions were not imported", zap.Error(err))

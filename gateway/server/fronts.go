@@ -24,12 +24,12 @@ func (g *Gateway) snapshot() *metrics.Snapshot {
 	problems := g.problems()
 	s := &metrics.Snapshot{
 		STOMP:   g.stompStats(),
-		Version: g.opts.Version, Ready: g.ready() == nil, Failed: g.store.Failure() != nil, Store: g.store.Stats(), Queues: g.views.queues.Figures(),
+		Version: g.opts.Version, Ready: g.ready() == nil, Failed: g.store.Failure() != nil, Store: g.store.Stats(), Queues: g.views.queues.Stats(),
 		Deaths: g.views.queues.DeathCounts(), Misses: g.views.topics.Misses(), Ends: g.views.topics.Ends(),
-		Groups: g.views.groups.Figures(), Memory: g.store.Memory().Figures(), Delays: g.views.delays.Figures(),
+		Groups: g.views.groups.Stats(), Memory: g.store.Memory().Stats(), Delays: g.views.delays.Stats(),
 		TLS: g.tlsMetrics(), Transactions: g.views.transactions.Metrics(), QuotaPauses: g.views.quotas.Pauses(),
 		Tier: g.tierMetrics(), Links: g.linkMetrics(), UnixSeconds: g.now().Unix(),
-		Node: g.nodeMetrics(problems), Problems: countByKind(problems), Misfits: g.views.schemas.Tallies(),
+		Node: g.nodeMetrics(problems), Problems: countByKind(problems), Violations: g.views.schemas.Tallies(),
 		Times: g.store.Times(), Confirms: g.confirmTimes(), AtConnectionLimit: g.all.used.Load() >= g.all.max,
 	}
 	for _, l := range g.listeners {
@@ -38,18 +38,18 @@ func (g *Gateway) snapshot() *metrics.Snapshot {
 		})
 	}
 	if g.amqp != nil {
-		s.AMQP10 = g.amqp.v1.Figures()
+		s.AMQP10 = g.amqp.v1.Stats()
 		s.AMQP = new(g.amqp.statsWith(s.AMQP10))
 	}
 	if g.kafka != nil {
-		f := g.kafka.Figures()
+		f := g.kafka.Stats()
 		s.Kafka = &f
 	}
 	if g.mqtt != nil {
-		s.MQTT = new(g.mqtt.Figures())
+		s.MQTT = new(g.mqtt.Stats())
 	}
 	if g.node != nil {
-		f := g.node.Figures()
+		f := g.node.Stats()
 		s.Cluster, s.Peers = &f, g.respondingPeers()
 	}
 	return s

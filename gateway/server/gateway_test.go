@@ -309,7 +309,7 @@ func TestAFullDiskDoesNotWaitForTheIntervalOfRetention(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		txn := logstore.Txn{Do: []logstore.Op{logstore.AppendBatch(top.Shards[0], batch)}, MakesRoom: true}
+		txn := logstore.Txn{Do: []logstore.Op{logstore.AppendBatch(top.Shards[0], batch)}, FreesSpace: true}
 		if _, err := b.store.Commit(t.Context(), txn); err != nil {
 			t.Fatal(err)
 		}

@@ -135,9 +135,9 @@ func TestSleepingDeviceIsAProblemOnlyIfItLosesItsOwnMessage(t *testing.T) {
 					live, _ := b.store.Live(fleet.Shards[0])
 					return set != nil || live == 0
 				})
-				before := b.views.sessions.Figures().Overtaken
+				before := b.views.sessions.Stats().Overtaken
 				c := b.wake(device, "")
-				seed.Await(t, "the device has skipped them", func() bool { return b.views.sessions.Figures().Overtaken > before })
+				seed.Await(t, "the device has skipped them", func() bool { return b.views.sessions.Stats().Overtaken > before })
 				b.must(c.Disconnect(&paho.Disconnect{}))
 				b.manage("DELETE", "polylog/sessions/%2F/"+device, "")
 			}

@@ -36,7 +36,7 @@ func (g *Gateway) kafkaTraffic() *traffic {
 	if g.kafka == nil {
 		return nil
 	}
-	f := g.kafka.Figures()
+	f := g.kafka.Stats()
 	return &traffic{
 		connections: f.Connections, in: f.ProducedRecords, out: g.views.topics.Totals().Counts[topic.Fetched], bytesIn: f.BytesIn, bytesOut: f.BytesOut,
 		confirms: map[string]timing.Counts{"kafka": g.kafka.ConfirmTimes()},

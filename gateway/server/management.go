@@ -127,11 +127,11 @@ func (g *Gateway) isFull() bool {
 func (g *Gateway) describeSelf(withFiles bool) stats.Node {
 	samples := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	metrics.Read(samples)
-	memory := g.store.Memory().Figures()
+	memory := g.store.Memory().Stats()
 	n := stats.Node{
 		UptimeMillis: time.Since(g.began).Milliseconds(), PID: os.Getpid(), Processors: runtime.GOMAXPROCS(0), Goroutines: runtime.NumGoroutine(),
 		MemoryUsed: int64(samples[0].Value.Uint64() - samples[1].Value.Uint64()), MemoryMax: debug.SetMemoryLimit(-1), MemoryAlarm: memory.Waiting > 0,
-		Draining: !g.accepting.Load(), Disk: g.store.Room(), DiskUsed: g.store.Stats().SegmentBytes, Leads: g.leads(),
+		Draining: !g.accepting.Load(), Disk: g.store.FreeSpace(), DiskUsed: g.store.Stats().SegmentBytes, Leads: g.leads(),
 	}
 	shown := shownNames()
 	for name, address := range g.Addresses() {

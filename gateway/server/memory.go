@@ -63,7 +63,7 @@ func (g *Gateway) watchMemory() round {
 	var warnings loglimit.Limiter
 	return func(context.Context) (time.Duration, error) {
 		memory.Sweep(step, g.plan.stall)
-		if n := memory.Figures().Waits; n > waits && warnings.Due(g.now(), time.Minute) {
+		if n := memory.Stats().Waits; n > waits && warnings.Due(g.now(), time.Minute) {
 			g.log.Warn("clients had to wait for memory; see limits.memory", zap.Int64("waits", n-waits))
 			waits = n
 		}

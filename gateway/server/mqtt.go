@@ -79,7 +79,7 @@ func (g *Gateway) mqttTraffic() *traffic {
 	if g.mqtt == nil {
 		return nil
 	}
-	f := g.mqtt.Figures()
+	f := g.mqtt.Stats()
 	return &traffic{
 		connections: f.Connected, in: f.Published, out: f.Delivered, bytesIn: f.BytesRead, bytesOut: f.BytesWritten,
 		confirms: map[string]timing.Counts{"mqtt": g.mqtt.ConfirmTimes()},

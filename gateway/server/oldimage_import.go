@@ -29,7 +29,7 @@ var errOlderData = errors.New("the data directory was created by an earlier rele
 // importOldImage applies the old broker's files and topics before clients are served. A failure
 // becomes a problem.
 func (g *Gateway) importOldImage(ctx, loops context.Context) {
-	isUnfinished := func(err error) bool { return errors.Is(err, definitions.ErrUnfinished) || definitions.LacksRoom(err) }
+	isUnfinished := func(err error) bool { return errors.Is(err, definitions.ErrUnfinished) || definitions.LacksSpace(err) }
 	attempt := func(ctx context.Context) (retry bool) {
 		ctx = g.asTask(ctx, oldImageAuthor)
 		mqttErr := g.importMosquitto(ctx)

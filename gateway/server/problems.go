@@ -73,8 +73,8 @@ func (l *problemList) abridged() (shown []stats.Problem) {
 	return shown
 }
 
-// lastingProblems returns the problems that come from settings, periodic scans and incidents.
-func (g *Gateway) lastingProblems() []stats.Problem {
+// persistingProblems returns the problems that come from settings, periodic scans and incidents.
+func (g *Gateway) persistingProblems() []stats.Problem {
 	l := g.newProblemList()
 	findWeakSettings(l, g.opts.Config)
 	g.findOpenKafka(l)
@@ -105,7 +105,7 @@ func (g *Gateway) logNewProblems() {
 	g.logged.mu.Lock()
 	defer g.logged.mu.Unlock()
 	kinds := map[string]bool{}
-	for _, p := range g.lastingProblems() {
+	for _, p := range g.persistingProblems() {
 		if kinds[p.Kind] = true; !g.logged.kinds[p.Kind] && !problem.Find(p.Kind).IsLogged {
 			g.log.Warn(p.Problem, zap.String("problem", p.Kind), zap.String("next_step", p.NextStep))
 		}
@@ -115,7 +115,7 @@ func (g *Gateway) logNewProblems() {
 
 func (g *Gateway) problems() []stats.Problem {
 	l := g.newProblemList()
-	l.all = g.lastingProblems()
+	l.all = g.persistingProblems()
 	g.findLogProblems(l)
 	g.findMemoryProblems(l)
 	g.findStuckWorkers(l)
@@ -147,7 +147,7 @@ func (g *Gateway) problems() []stats.Problem {
 func (g *Gateway) findLogProblems(l *problemList) {
 	const makeSpace = "Check disk usage with 'polylog disk'. Let consumers catch up, purge or delete unneeded data, lower retention, or enlarge the disk."
 	stats := g.store.Stats()
-	switch capacity := stats.Room; {
+	switch capacity := stats.FreeSpace; {
 	case capacity.Alarm || stats.DiskFull && g.node == nil:
 		l.add("disk", true, fmt.Sprintf("The disk is full (%s free), so publishers are blocked.", roughSize(capacity.Free))+g.largestDiskUser(), makeSpace)
 	case capacity.Free < 2*capacity.Min:
@@ -171,7 +171,7 @@ func (g *Gateway) findLogProblems(l *problemList) {
 }
 
 func (g *Gateway) findMemoryProblems(l *problemList) {
-	m := g.store.Memory().Figures()
+	m := g.store.Memory().Stats()
 	if m.Waiting > 0 {
 		l.add("memory", false, fmt.Sprintf("%d requests or deliveries are waiting for memory.", m.Waiting),
 			"If this persists, look for clients that have stopped reading or send very large messages, or raise limits.memory.")

@@ -37,7 +37,7 @@ func TestAPublisherAtItsQuotaReleasesMemoryThatOthersWaitFor(t *testing.T) {
 
 	memory := b.store.Memory()
 	others := memory.Account(budget.Incoming, nil)
-	others.Set(int(memory.Figures().Limit))
+	others.Set(int(memory.Stats().Limit))
 	defer others.Set(0)
 	go memory.Account(budget.Incoming, nil).Await(1<<20, t.Context().Done())
 	seed.Await(t, "the publisher is disconnected", func() bool { return len(closed) > 0 })

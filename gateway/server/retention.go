@@ -68,11 +68,11 @@ func (g *Gateway) knowsFreeSpace() bool {
 	return err == nil
 }
 
-func (g *Gateway) fullestDisk() logstore.Room {
+func (g *Gateway) fullestDisk() logstore.FreeSpace {
 	if g.node != nil {
 		return g.node.FullestDisk()
 	}
-	return g.store.Room()
+	return g.store.FreeSpace()
 }
 
 func (g *Gateway) removeSettled() round {

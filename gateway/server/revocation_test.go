@@ -98,7 +98,7 @@ func TestCertificatesAndRevocationsReloadIndependently(t *testing.T) {
 	must(err)
 	refresh := func() error {
 		s.Refresh(now)
-		s.Refresh(now) // only a lasting failure is reported
+		s.Refresh(now) // only a permanent failure is reported
 		return s.CheckRevocations(now)
 	}
 

@@ -49,7 +49,7 @@ func (g *Gateway) skipLostSchemaIDs(ctx context.Context) error {
 		err = g.views.schemas.SkipIDsOf(ctx, absence)
 	}
 	if err == nil && isElsewhere {
-		_, err = g.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(originKey, []byte(origin))}, MakesRoom: true})
+		_, err = g.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(originKey, []byte(origin))}, FreesSpace: true})
 	}
 	if errtype.Is[*logstore.DiskFullError](err) { // only consumers can free space, so the node must start
 		if mayLack {

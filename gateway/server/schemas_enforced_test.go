@@ -32,7 +32,7 @@ const (
 	schemaWait = 30 * time.Second
 )
 
-// misfit returns a body that names the way by which it is sent.
+// schema violation returns a body that names the way by which it is sent.
 func misfit(way string) string { return `{"n":"` + way + `"}` }
 
 // strictBroker has the queue "strict", whose bodies need a number n.

@@ -38,7 +38,7 @@ func stateLimit(budget int64, clustered bool) int64 {
 // garbage collection.
 func (g *Gateway) measureState() round {
 	memory := g.plan.store.Memory
-	limit := stateLimit(memory.Figures().Limit, g.node != nil)
+	limit := stateLimit(memory.Stats().Limit, g.node != nil)
 	samples := []metrics.Sample{
 		{Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"},
 	}
@@ -48,7 +48,7 @@ func (g *Gateway) measureState() round {
 	var refusalLog loglimit.Limiter
 	tuneGC := newGCTuner(g.node != nil, os.Getenv, debug.SetGCPercent)
 	measure := func(context.Context) (time.Duration, error) {
-		f := memory.Figures()
+		f := memory.Stats()
 		// A broker that is refusing requests allocates little. Without a forced collection, it would not
 		// notice for minutes that state was freed.
 		if began := time.Now(); f.State > limit/8*7 && began.After(rested) {

@@ -55,11 +55,11 @@ func (g *Gateway) openWebSTOMP() (frontEnd, error) {
 }
 
 // stompStats returns the STOMP statistics, or nil if STOMP is disabled.
-func (g *Gateway) stompStats() *stomp.Figures {
+func (g *Gateway) stompStats() *stomp.Stats {
 	if g.stomp == nil {
 		return nil
 	}
-	return new(g.stomp.Figures())
+	return new(g.stomp.Stats())
 }
 
 func (g *Gateway) stompTraffic() *traffic {

@@ -66,7 +66,7 @@ func (g *Gateway) findUndelivered(l *problemList) {
 // findParkedShares reports the share groups whose dead-letter topics reject their records.
 func (g *Gateway) findParkedShares(l *problemList) {
 	g.views.queues.EachParkedShare(func(t *topic.Topic, group string, f queue.ShareFailures) {
-		l.report("share-parked", problem.Facts{Vhost: t.Namespace, Name: t.Name, Count: f.Parked, Detail: fmt.Sprintf("%.128q: %s", group, f.Obstacle)})
+		l.report("share-parked", problem.Facts{Vhost: t.Namespace, Name: t.Name, Count: f.Parked, Detail: fmt.Sprintf("%.128q: %s", group, f.Blocker)})
 	})
 }
 
@@ -152,8 +152,8 @@ func (g *Gateway) whyNoDiversion(t *topic.Topic) string {
 		return ""
 	}
 	target, err := g.views.topics.Find(t.Namespace, rule.Aside)
-	if err != nil || target.WhyNoMisfits() == "" { // the first invalid message creates a missing target
+	if err != nil || target.WhyNoViolations() == "" { // the first invalid message creates a missing target
 		return ""
 	}
-	return fmt.Sprintf("its target %q %s", rule.Aside, target.WhyNoMisfits())
+	return fmt.Sprintf("its target %q %s", rule.Aside, target.WhyNoViolations())
 }

@@ -17,7 +17,7 @@ import (
 // deaf is the sink of a session without subscriptions.
 type deaf struct{}
 
-func (deaf) HasRoom() bool              { return false }
+func (deaf) HasCapacity() bool          { return false }
 func (deaf) Send(session.Delivery) bool { return false }
 func (deaf) Release(uint16)             {}
 func (deaf) Disconnect(error)           {}

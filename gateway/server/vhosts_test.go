@@ -36,7 +36,7 @@ func TestNothingOfADeletedVhostReachesANewOne(t *testing.T) {
 	b.manage("POST", "exchanges/tenant/amq.direct/publish", `{"routing_key":"k","payload":"","payload_encoding":"string"}`)
 	former, err := b.views.topics.Find("tenant", "former")
 	b.must(err)
-	b.views.schemas.Note(topic.Misfit{Topic: former, Outcome: topic.Refused})
+	b.views.schemas.Note(topic.Violation{Topic: former, Outcome: topic.Refused})
 
 	b.manage("DELETE", "vhosts/tenant", "")
 	b.awaitAnswer("GET", "polylog/delayed/neighbour", "of neighbour")

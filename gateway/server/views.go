@@ -108,7 +108,7 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 	q.Store, q.Topics, q.Now, q.After, q.Go, q.Logger = g.store, v.topics, g.now, time.After, func(f func()) { go f() }, partLogger(g.log, "queues")
 	if g.node != nil {
 		q.Epoch, q.Shared, q.AwaitRound = g.node.Epoch(), true, g.node.AwaitRound
-		q.Gate, q.Suspects = g.node.Offers()
+		q.Gate, q.Suspects = g.node.Provisional()
 		q.OfferReply = g.node.ReplySender()
 	}
 	if v.queues, err = queue.Open(ctx, q); err != nil {

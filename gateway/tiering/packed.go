@@ -8,13 +8,13 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/tier"
 )
 
-// packedSample is how many stubs CountPacked reads, so that its cost does not grow with the
-// backlog.
+// packedSample is how many remote references CountPacked reads, so that its cost does not grow with
+// the backlog.
 const packedSample = 1024
 
 // CountPacked returns the live records that a shard has in packs, and their bytes. If there are
-// very many batches, the result is extrapolated from the oldest ones. Stubs that cannot be read do
-// not count.
+// very many batches, the result is extrapolated from the oldest ones. Remote references that cannot
+// be read do not count.
 func CountPacked(ctx context.Context, s *logstore.Store, sh logstore.Shard) (records, bytes int64) {
 	liveIn := func(from, to int64) int64 {
 		n, _ := s.LiveBetween(sh, from, to) // 0 if the topic was just deleted

@@ -17,7 +17,7 @@ func (n *Node) Retire(ctx context.Context) error {
 	if _, err := n.Owner.Confirm(ctx); err != nil {
 		return err
 	}
-	_, err := store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(retiredKey, []byte{1})}, MakesRoom: true})
+	_, err := store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(retiredKey, []byte{1})}, FreesSpace: true})
 	return err
 }
 
@@ -34,7 +34,7 @@ func (n *Node) IsSwitchedOver(ctx context.Context) bool {
 // EndRetirement undoes Retire.
 func EndRetirement(ctx context.Context, store *logstore.Store) (err error) {
 	if IsRetired(store) {
-		_, err = store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Remove(retiredKey)}, MakesRoom: true})
+		_, err = store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Remove(retiredKey)}, FreesSpace: true})
 	}
 	return err
 }

@@ -171,8 +171,8 @@ func (b *Budget) grant(k Kind, i int) {
 	close(w.granted)
 }
 
-// Figures is a snapshot of a budget's statistics.
-type Figures struct {
+// Stats is a snapshot of a budget's statistics.
+type Stats struct {
 	Limit     int64
 	Used      [Kinds]int64
 	Waiting   int64 // requests currently waiting for memory
@@ -183,11 +183,11 @@ type Figures struct {
 	StateRefusals     int64
 }
 
-// Figures returns the current statistics.
-func (b *Budget) Figures() Figures {
+// Stats returns the current statistics.
+func (b *Budget) Stats() Stats {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	f := Figures{Limit: b.limit, Used: b.used, Waits: b.waits, Evictions: b.evictions}
+	f := Stats{Limit: b.limit, Used: b.used, Waits: b.waits, Evictions: b.evictions}
 	f.State, f.StateLimit, f.StateRefusals = b.state.size(), b.state.limit, b.state.refusals
 	for _, q := range b.queues {
 		f.Waiting += int64(len(q))

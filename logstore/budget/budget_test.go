@@ -68,7 +68,7 @@ func TestOptionalMemoryLeavesRoom(t *testing.T) {
 	b := New(64 * mib)
 	for b.Account(ReadAhead, nil).TrySet(mib) || b.Account(Spare, nil).TrySet(mib) {
 	}
-	if used := b.Figures().Used; used != [Kinds]int64{ReadAhead: 16 * mib, Spare: 8 * mib} {
+	if used := b.Stats().Used; used != [Kinds]int64{ReadAhead: 16 * mib, Spare: 8 * mib} {
 		t.Errorf("in use: %v", used)
 	}
 }
@@ -78,7 +78,7 @@ func TestPinnedBytesCountOnce(t *testing.T) {
 	x, y := b.Account(Outgoing, nil), b.Account(Outgoing, nil)
 	for i, step := range []func([]byte){x.Pin, y.Pin, x.Unpin, y.Unpin} {
 		step(p)
-		if got, want := b.Figures().Used[Outgoing], []int64{mib, mib, mib, 0}[i]; got != want {
+		if got, want := b.Stats().Used[Outgoing], []int64{mib, mib, mib, 0}[i]; got != want {
 			t.Errorf("step %d: %d bytes in use, want %d", i, got, want)
 		}
 	}
@@ -132,7 +132,7 @@ func TestHoldersThatNeedMoreFinishWithinTheBound(t *testing.T) {
 				defer a.Set(0)
 				for i := range steps {
 					a.Await((i+1)*mib, nil)
-					if used := b.Figures().Used[Incoming]; used > (48+8)*mib {
+					if used := b.Stats().Used[Incoming]; used > (48+8)*mib {
 						t.Errorf("%d MiB in use", used/mib)
 					}
 					time.Sleep(pause)
@@ -140,7 +140,7 @@ func TestHoldersThatNeedMoreFinishWithinTheBound(t *testing.T) {
 			})
 		}
 		all.Wait()
-		if f := b.Figures(); f.Used != [Kinds]int64{} || f.Waiting > 0 || f.Waits == 0 {
+		if f := b.Stats(); f.Used != [Kinds]int64{} || f.Waiting > 0 || f.Waits == 0 {
 			t.Errorf("in the end: %+v", f)
 		}
 	})
@@ -154,7 +154,7 @@ func TestRefusedWorkIsRepeatedWithItsMemory(t *testing.T) {
 			runs++
 			return r.Admit(mib)
 		})
-		if used := b.Figures().Used[Incoming]; err != nil || runs != 2 || used != 47*mib {
+		if used := b.Stats().Used[Incoming]; err != nil || runs != 2 || used != 47*mib {
 			t.Errorf("error %v after %d runs, %d bytes in use", err, runs, used)
 		}
 	})

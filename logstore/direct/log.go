@@ -19,8 +19,8 @@ const (
 
 // logTimes tracks the latency of the replicated log.
 type logTimes struct {
-	commit time.Duration // a moving average of the commits with batches
-	stubs  time.Duration // a moving average of the commits that follow an upload
+	commit     time.Duration // a moving average of the commits with batches
+	remoteRefs time.Duration // a moving average of the commits that follow an upload
 
 	// These describe the consecutive late commits since the one that ended at since.
 	since          time.Time
@@ -53,14 +53,14 @@ func (n *Node) NoteCommit(now time.Time, l Limits, bytes int, took, quickest tim
 	t.since, t.bytes, t.commits, t.took = now, 0, 0, 0
 }
 
-// NoteStubs records the latency of committing an uploaded write to the replicated log.
-func (n *Node) NoteStubs(took time.Duration) { n.log.stubs = average(n.log.stubs, took) }
+// NoteRemoteRefs records the latency of committing an uploaded write to the replicated log.
+func (n *Node) NoteRemoteRefs(took time.Duration) { n.log.remoteRefs = average(n.log.remoteRefs, took) }
 
 func (t *logTimes) wasSlow(now time.Time) bool { return now.Sub(t.slowAt) < slowFor }
 
-// isSlowerThan reports whether the log has recently been slower than an upload plus its stubs.
-// Waiting for uploads then slows no producer, and rate checks would only saturate the log again.
-// The result stays valid for the length of a producer's run.
+// isSlowerThan reports whether the log has recently been slower than an upload plus its remote
+// references. Waiting for uploads then slows no producer, and rate checks would only saturate the
+// log again. The result stays valid for the length of a producer's run.
 func (t *logTimes) isSlowerThan(now time.Time, wait time.Duration) bool {
-	return now.Sub(t.slowAt) < runTime && t.batches > wait+t.stubs
+	return now.Sub(t.slowAt) < runTime && t.batches > wait+t.remoteRefs
 }

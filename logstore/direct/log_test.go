@@ -6,8 +6,8 @@ import (
 )
 
 // playLog has a producer wait for each confirm for five minutes, on a node that gets nothing else.
-// commit says how long the log takes at a time, for a batch or for a stub.
-func playLog(batch int, commit func(t time.Duration, isStub bool) time.Duration) (tally Tally) {
+// commit says how long the log takes at a time, for a batch or for a remote reference.
+func playLog(batch int, commit func(t time.Duration, isRemoteRef bool) time.Duration) (tally Tally) {
 	var n Node
 	var p Producer
 	for t, l := time.Duration(0), limits(25*ms); t < 5*time.Minute; t += 100 * ms {
@@ -16,7 +16,7 @@ func playLog(batch int, commit func(t time.Duration, isStub bool) time.Duration)
 		took := commit(t, way == Uploaded)
 		if t += took; way == Uploaded {
 			t += 75 * ms
-			n.NoteStubs(took)
+			n.NoteRemoteRefs(took)
 		} else {
 			n.NoteCommit(start.Add(t), l, batch, took, commit(0, true))
 		}
@@ -24,8 +24,8 @@ func playLog(batch int, commit func(t time.Duration, isStub bool) time.Duration)
 	return tally
 }
 
-func fullLog(t time.Duration, isStub bool) time.Duration {
-	if t < time.Second || isStub {
+func fullLog(t time.Duration, isRemoteRef bool) time.Duration {
+	if t < time.Second || isRemoteRef {
 		return 5 * ms
 	}
 	return 500 * ms
@@ -55,19 +55,19 @@ func TestOtherDelaysOfTheLogLeaveANodeQuiet(t *testing.T) {
 }
 
 func TestOnlyALogThatIsSlowerThanUploadsSparesTheChecks(t *testing.T) {
-	for _, stubs := range []time.Duration{5 * ms, 500 * ms} {
+	for _, remoteRefs := range []time.Duration{5 * ms, 500 * ms} {
 		var n Node
 		var p Producer
 		l, began := limits(25*ms), start.Add(time.Second)
 		n.NoteCommit(start, l, 64<<10, 500*ms, 5*ms)
 		n.NoteCommit(began, l, 64<<10, 500*ms, 5*ms)
-		n.NoteStubs(stubs)
+		n.NoteRemoteRefs(remoteRefs)
 		var waited time.Duration
 		for n.Choose(began.Add(waited), l, &p, 4<<10, 4) == Uploaded {
 			waited += 80 * ms
 		}
-		if isSpared := waited >= runTime; isSpared != (stubs == 5*ms) || waited > runTime+time.Second {
-			t.Errorf("with stubs that take %v, the first check comes after %v", stubs, waited)
+		if isSpared := waited >= runTime; isSpared != (remoteRefs == 5*ms) || waited > runTime+time.Second {
+			t.Errorf("with stubs that take %v, the first check comes after %v", remoteRefs, waited)
 		}
 		if way := n.Choose(began.Add(slowFor), l, &p, 4<<10, 4); way != Quiet {
 			t.Errorf("a minute later: %v", way)

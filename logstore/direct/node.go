@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// BatchMin is the size of the smallest batch that is worth a stub. With the conditions of its
-	// commit, a stub takes as much of the replicated log as a batch of about 250 bytes. Longer names
-	// and more settings of the topic add to that.
+	// BatchMin is the size of the smallest batch that is worth a remote reference. With the conditions
+	// of its commit, a remote reference takes as much of the replicated log as a batch of about 250
+	// bytes. Longer names and more settings of the topic add to that.
 	BatchMin = 320
 
 	// A node becomes busy at busyFactor large writes per second (1 MiB/s by default), and stays busy

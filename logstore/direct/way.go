@@ -12,7 +12,7 @@ type Way uint8
 const (
 	Uploaded   Way = iota
 	Quiet          // the node's direct topics get too few bytes
-	Small          // the batch is not worth a stub
+	Small          // the batch is not worth a remote reference
 	Throttling     // waiting for uploads would slow the producer, or the node is checking that
 	Mixed          // the confirms of other topics would wait too
 	Copied         // the broker splits or rewrites the batch

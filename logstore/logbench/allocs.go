@@ -45,7 +45,7 @@ func measureAllocs(ctx context.Context, c *Config) ([]Row, error) {
 		limit("allocs-1", Allocations, one.allocations, allocsLimit, "limit"),
 		limit("allocs-256", Allocations, many.allocations, allocsLimit, "limit"),
 		{
-			Name: "allocs-payload", Measured: Figure{max(large.bytes-small.bytes, 0), Bytes}, Against: Figure{63 << 10, Bytes},
+			Name: "allocs-payload", Measured: Measurement{max(large.bytes-small.bytes, 0), Bytes}, Against: Measurement{63 << 10, Bytes},
 			Is: "64 KiB less 1 KiB", Target: copyTarget, AtMost: true,
 		},
 	}, nil

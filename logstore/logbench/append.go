@@ -26,7 +26,7 @@ var appends = []appendLoad{
 const appendTarget = 0.6
 
 func (a appendLoad) what() string {
-	return fmt.Sprintf("durable appends of %v by %d writers against the bare log", Figure{float64(a.size), Bytes}, a.writers)
+	return fmt.Sprintf("durable appends of %v by %d writers against the bare log", Measurement{float64(a.size), Bytes}, a.writers)
 }
 
 func (a appendLoad) run(ctx context.Context, c *Config) (rows []Row, err error) {

@@ -27,7 +27,7 @@ type rate struct {
 }
 
 func (r rate) in(unit Unit) string {
-	s := Figure{r.perSecond, unit}.String()
+	s := Measurement{r.perSecond, unit}.String()
 	if unit == RecordsPerSecond && r.cpu > 0 {
 		s += fmt.Sprintf(" (%.1f µs of processor time each)", r.cpu*1e6)
 	}

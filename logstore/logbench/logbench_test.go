@@ -62,7 +62,7 @@ func TestEveryMeasurementGivesPlausibleFigures(t *testing.T) {
 			t.Errorf("two rows are named %s", r.Name)
 		}
 		names = append(names, r.Name)
-		for _, f := range []Figure{r.Measured, r.Against} {
+		for _, f := range []Measurement{r.Measured, r.Against} {
 			b, known := between[f.Unit]
 			if !known {
 				t.Errorf("%s: the unit is %q", r.Name, f.Unit)

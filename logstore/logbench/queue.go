@@ -190,7 +190,7 @@ func measureQueue(ctx context.Context, c *Config) (rows []Row, err error) {
 	}
 	st := s.Stats()
 	c.Logf("  %s records, %d segments removed, %d copied (%v), %d checkpoints", thousands(float64(q.appended.Load())), st.RemovedSegments,
-		st.RewrittenSegments, Figure{float64(st.CopiedBytes), Bytes}, st.Checkpoints)
+		st.RewrittenSegments, Measurement{float64(st.CopiedBytes), Bytes}, st.Checkpoints)
 	return []Row{
 		compare("queue-rate", RecordsPerSecond, live, plain, "appends only", queueTarget),
 		limit("queue-disk", Bytes, float64(most.bytes), float64(2*c.Scale.SegmentBytes+2*most.live), "2 segments + 2x live"),

@@ -97,7 +97,7 @@ func fill(ctx context.Context, c *Config, s *logstore.Store, records int) (logst
 	for range writers {
 		err = errors.Join(err, <-done)
 	}
-	c.Logf("  %v are there", Figure{float64(c.Scale.ReadBytes), Bytes})
+	c.Logf("  %v are there", Measurement{float64(c.Scale.ReadBytes), Bytes})
 	return sh, err
 }
 

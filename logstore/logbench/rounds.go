@@ -23,7 +23,7 @@ func (c *Config) alternate(ctx context.Context, unit Unit, a, b side) (rateA, ra
 			}
 			rates[i], cpus[i] = append(rates[i], r.perSecond), append(cpus[i], r.cpu)
 		}
-		c.Logf("  round %d of %d: %s %v, %s %v", round+1, c.Rounds, a.name, Figure{rates[0][round], unit}, b.name, Figure{rates[1][round], unit})
+		c.Logf("  round %d of %d: %s %v, %s %v", round+1, c.Rounds, a.name, Measurement{rates[0][round], unit}, b.name, Measurement{rates[1][round], unit})
 	}
 	rateA, rateB = Median(rates[0]), Median(rates[1])
 	c.Logf("  medians: %s %s, %s %s", a.name, rate{rateA, Median(cpus[0])}.in(unit), b.name, rate{rateB, Median(cpus[1])}.in(unit))

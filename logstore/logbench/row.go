@@ -5,7 +5,7 @@ import (
 	"math"
 )
 
-// Unit is what a Figure counts.
+// Unit is what a Measurement counts.
 type Unit string
 
 // The units of statistics.
@@ -18,13 +18,13 @@ const (
 	Allocations       Unit = "allocations"
 )
 
-// Figure is a number with its unit.
-type Figure struct {
+// Measurement is a number with its unit.
+type Measurement struct {
 	Value float64 `json:"value"`
 	Unit  Unit    `json:"unit"`
 }
 
-func (f Figure) String() string {
+func (f Measurement) String() string {
 	switch f.Unit {
 	case RecordsPerSecond, MessagesPerSecond:
 		return thousands(f.Value) + "/s"
@@ -72,9 +72,9 @@ func scaled(v, step float64, units ...string) string {
 
 // Row is one result: a measurement, its baseline, and the target ratio.
 type Row struct {
-	Name     string `json:"name"`
-	Measured Figure `json:"measured"`
-	Against  Figure `json:"against"`
+	Name     string      `json:"name"`
+	Measured Measurement `json:"measured"`
+	Against  Measurement `json:"against"`
 	// Is says what Against is: "bare log", "limit", ...
 	Is string `json:"is"`
 	// Target is the minimum for Ratio, or the maximum if AtMost is set. 0 means no target.
@@ -117,10 +117,10 @@ func (r Row) target() string {
 }
 
 func compare(name string, unit Unit, log, other float64, is string, target float64) Row {
-	return Row{Name: name, Measured: Figure{log, unit}, Against: Figure{other, unit}, Is: is, Target: target}
+	return Row{Name: name, Measured: Measurement{log, unit}, Against: Measurement{other, unit}, Is: is, Target: target}
 }
 
 // limit returns a row that checks a value against an upper limit.
 func limit(name string, unit Unit, value, most float64, is string) Row {
-	return Row{Name: name, Measured: Figure{value, unit}, Against: Figure{most, unit}, Is: is, Target: 1, AtMost: true}
+	return Row{Name: name, Measured: Measurement{value, unit}, Against: Measurement{most, unit}, Is: is, Target: 1, AtMost: true}
 }

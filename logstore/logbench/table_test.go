@@ -10,7 +10,7 @@ var sample = []Row{
 	compare("append-1", RecordsPerSecond, 6000, 10000, "bare log", 0.6),
 	compare("large", BytesPerSecond, 2.5e8, 1e9, "bare log", 0.6),
 	limit("waiting-memory", Bytes, 450<<20, 300<<20, "limit"),
-	{Name: "told", Measured: Figure{10, RecordsPerSecond}, Against: Figure{4, RecordsPerSecond}, Is: "nothing"},
+	{Name: "told", Measured: Measurement{10, RecordsPerSecond}, Against: Measurement{4, RecordsPerSecond}, Is: "nothing"},
 }
 
 func TestTableIsAligned(t *testing.T) {
@@ -49,14 +49,14 @@ func TestJSONHasRatiosAndVerdicts(t *testing.T) {
 	}
 	var got []struct {
 		Name     string
-		Measured Figure
+		Measured Measurement
 		Ratio    float64
 		OK       bool
 	}
 	if err := json.Unmarshal([]byte(b.String()), &got); err != nil {
 		t.Fatal(err)
 	}
-	if len(got) != 4 || !got[3].OK || got[0].Ratio != 0.6 || !got[0].OK || got[1].OK || got[2].OK || got[2].Measured != (Figure{450 << 20, Bytes}) {
+	if len(got) != 4 || !got[3].OK || got[0].Ratio != 0.6 || !got[0].OK || got[1].OK || got[2].OK || got[2].Measured != (Measurement{450 << 20, Bytes}) {
 		t.Errorf("got %+v", got)
 	}
 	b.Reset()
@@ -67,23 +67,23 @@ func TestJSONHasRatiosAndVerdicts(t *testing.T) {
 
 func TestFiguresAreShort(t *testing.T) {
 	for _, c := range []struct {
-		f    Figure
+		f    Measurement
 		want string
 	}{
-		{Figure{0, RecordsPerSecond}, "0/s"},
-		{Figure{999.6, RecordsPerSecond}, "1,000/s"},
-		{Figure{1234567, RecordsPerSecond}, "1,234,567/s"},
-		{Figure{512, Bytes}, "512 B"},
-		{Figure{1536, Bytes}, "1.5 KiB"},
-		{Figure{-300 << 20, Bytes}, "-300 MiB"},
-		{Figure{2.126e9, BytesPerSecond}, "2.13 GB/s"},
-		{Figure{1.234, Seconds}, "1.23 s"},
-		{Figure{0, Seconds}, "0.00 s"},
-		{Figure{0.1, Seconds}, "0.10 s"},
-		{Figure{0.01234, Seconds}, "12.3 ms"},
-		{Figure{0.0000456, Seconds}, "45.6 µs"},
-		{Figure{4321, MessagesPerSecond}, "4,321/s"},
-		{Figure{2, Allocations}, "2.00"},
+		{Measurement{0, RecordsPerSecond}, "0/s"},
+		{Measurement{999.6, RecordsPerSecond}, "1,000/s"},
+		{Measurement{1234567, RecordsPerSecond}, "1,234,567/s"},
+		{Measurement{512, Bytes}, "512 B"},
+		{Measurement{1536, Bytes}, "1.5 KiB"},
+		{Measurement{-300 << 20, Bytes}, "-300 MiB"},
+		{Measurement{2.126e9, BytesPerSecond}, "2.13 GB/s"},
+		{Measurement{1.234, Seconds}, "1.23 s"},
+		{Measurement{0, Seconds}, "0.00 s"},
+		{Measurement{0.1, Seconds}, "0.10 s"},
+		{Measurement{0.01234, Seconds}, "12.3 ms"},
+		{Measurement{0.0000456, Seconds}, "45.6 µs"},
+		{Measurement{4321, MessagesPerSecond}, "4,321/s"},
+		{Measurement{2, Allocations}, "2.00"},
 	} {
 		if got := c.f.String(); got != c.want {
 			t.Errorf("%g %s: %q, want %q", c.f.Value, c.f.Unit, got, c.want)

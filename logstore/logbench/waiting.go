@@ -28,7 +28,7 @@ func measureWaiting(ctx context.Context, c *Config) ([]Row, error) {
 	if err != nil {
 		return nil, err
 	}
-	in := func(n int64) Figure { return Figure{float64(n), Bytes} }
+	in := func(n int64) Measurement { return Measurement{float64(n), Bytes} }
 	c.Logf("  resident memory: empty store %v, full store %v (peak %v), after restart %v (peak %v)", in(full.Empty), in(full.Resident), in(full.Peak),
 		in(started.Resident), in(started.Peak))
 	return []Row{

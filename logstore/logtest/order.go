@@ -162,8 +162,8 @@ func (o *Order) Admit(_ context.Context, _ int, moves bool) (err error) {
 	stores := o.stores
 	o.mu.Unlock()
 	for _, s := range stores {
-		room := s.Room()
-		err = cmp.Or(err, room.Refusal("log", moves))
+		freeSpace := s.FreeSpace()
+		err = cmp.Or(err, freeSpace.Refusal("log", moves))
 	}
 	return err
 }

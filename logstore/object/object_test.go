@@ -109,8 +109,8 @@ func TestOtherBytesAreAnError(t *testing.T) {
 		refused("a changed byte at", i, changed, info)
 		refused("an end at", i, data[:i], info)
 	}
-	twin, _ := build(t, 7, 10, 14, batch(t, 10, 100, 4), batch(t, 12, 100, 6))
-	refused("other records in shard", 7, twin, info)
+	proxyQueue, _ := build(t, 7, 10, 14, batch(t, 10, 100, 4), batch(t, 12, 100, 6))
+	refused("other records in shard", 7, proxyQueue, info)
 	other, otherInfo := build(t, 8, 10, 14, batch(t, 10, 100, 5), batch(t, 12, 100, 5))
 	refused("the same records in shard", 8, other, info)
 	otherInfo.Shard = 7

@@ -23,8 +23,8 @@ func Parse(b []byte) (batch Batch, rest []byte, err error) {
 // checked all the same, since the accessors rely on it.
 func ParseTrusted(b []byte) (batch Batch, rest []byte, err error) { return cut(b, false) }
 
-func cut(b []byte, allowStub bool) (batch Batch, rest []byte, err error) {
-	size, err := checkHeader(b, allowStub)
+func cut(b []byte, allowRemoteRef bool) (batch Batch, rest []byte, err error) {
+	size, err := checkHeader(b, allowRemoteRef)
 	if err != nil {
 		return Batch{}, nil, err
 	}

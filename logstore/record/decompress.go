@@ -51,7 +51,7 @@ func (b Batch) decompressUpTo(s *Scratch, limit int) (out []byte, err error) {
 		out, err = s.unlz4(src, limit)
 	case Zstd:
 		out, err = s.unzstd(src, limit)
-	case stubCodec:
+	case remoteRefCodec:
 		return nil, failure(ErrCodec, b.BaseOffset(), "a stub has no records")
 	}
 	switch {

@@ -122,7 +122,7 @@ func (h *Header) seal(raw []byte) Batch {
 
 // checkHeader validates the header and returns the size of the whole batch, which may be longer
 // than b.
-func checkHeader(b []byte, allowStub bool) (size int, err error) {
+func checkHeader(b []byte, allowRemoteRef bool) (size int, err error) {
 	base := int64(-1)
 	if len(b) >= posLength {
 		base = int64(be64(b, posBase))
@@ -155,7 +155,7 @@ func checkHeader(b []byte, allowStub bool) (size int, err error) {
 		return 0, failure(ErrMalformed, base, "record count %d is negative", count)
 	case int64(count) > int64(last)+1:
 		return 0, failure(ErrMalformed, base, "record count %d is too high: last offset delta %d allows at most %d", count, last, int64(last)+1)
-	case codec > Zstd && (codec != stubCodec || !allowStub):
+	case codec > Zstd && (codec != remoteRefCodec || !allowRemoteRef):
 		return 0, failure(ErrCodec, base, "codec %d, the highest supported is %d", uint8(codec), uint8(Zstd))
 	case codec == None && int(count) > (size-HeaderSize)/minRecordSize:
 		return 0, failure(ErrMalformed, base, "record count %d is too high: %d bytes hold at most %d", count, size-HeaderSize, (size-HeaderSize)/minRecordSize)

@@ -25,7 +25,8 @@ const (
 	Version = 2
 	// stagedVersion adds staged bytes.
 	stagedVersion = 3
-	// LatestVersion adds stubs. It is the highest that this code reads; a higher one is refused.
+	// LatestVersion adds remote references. It is the highest that this code reads; a higher one is
+	// refused.
 	LatestVersion = 4
 )
 
@@ -48,14 +49,14 @@ type Header struct {
 	Shares bool
 	// Staged says that the file may hold entries of KindStaged. It implies Shares.
 	Staged bool
-	// Stubs says that the file may hold stubs. It implies Staged.
-	Stubs bool
+	// RemoteRefs says that the file may hold remote references. It implies Staged.
+	RemoteRefs bool
 }
 
 // Version returns the format version of the file: the lowest that can express its entries.
 func (h Header) Version() int {
 	switch {
-	case h.Stubs:
+	case h.RemoteRefs:
 		return LatestVersion
 	case h.Staged:
 		return stagedVersion
@@ -112,7 +113,7 @@ func ParseHeader(b []byte) (Header, error) {
 		Salt:       binary.LittleEndian.Uint32(b[56:]),
 		Shares:     v >= Version,
 		Staged:     v >= stagedVersion,
-		Stubs:      v >= LatestVersion,
+		RemoteRefs: v >= LatestVersion,
 	}
 	if h.ID == 0 || h.CoversTo < h.ID || h.CoversTo > MaxID {
 		return Header{}, fmt.Errorf("%w: invalid segment id range %d to %d (ids must ascend from 1 to %d)", ErrBadHeader, h.ID, h.CoversTo, uint32(MaxID))

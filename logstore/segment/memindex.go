@@ -8,7 +8,8 @@ type Loc struct {
 	Pos     uint32
 	Size    uint32
 	Span    uint32 // offsets covered, at least 1; includes filtered-out records
-	// Packed is 0 unless the batch is a stub. Then it is the size of the batch in the pack.
+	// Packed is 0 unless the batch is a remote reference. Then it is the size of the batch in the
+	// pack.
 	Packed uint32
 }
 

@@ -143,7 +143,7 @@ func appendLoc(out []byte, prev, l *Loc, first bool) []byte {
 		out = binary.AppendUvarint(out, uint64(l.Base-prev.End()))
 	}
 	out = binary.AppendVarint(out, int64(l.Pos)-int64(prev.Pos)-int64(prev.Size))
-	if l.Packed > 0 { // size 0 marks a stub, since no batch is that small
+	if l.Packed > 0 { // size 0 marks a remote reference, since no batch is that small
 		out = binary.AppendUvarint(append(out, 0), uint64(l.Packed))
 	}
 	out = binary.AppendUvarint(out, uint64(l.Size))

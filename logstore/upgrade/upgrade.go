@@ -3,9 +3,9 @@ package upgrade
 
 import "github.com/polylog-broker/polylog/logstore"
 
-// Obstacle returns what must happen before the features of a revision can be used, or "". The text
+// Blocker returns what must happen before the features of a revision can be used, or "". The text
 // ends a sentence such as "it can be set once".
-func Obstacle(s *logstore.Store, needed int) string {
+func Blocker(s *logstore.Store, needed int) string {
 	switch {
 	case s.AllHaveRevision(needed):
 		return ""

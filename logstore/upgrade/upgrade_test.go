@@ -11,7 +11,7 @@ import (
 )
 
 // mixed is an order whose oldest follower has a revision.
-func TestAnObstacleNamesItsCause(t *testing.T) {
+func TestAnBlockerNamesItsCause(t *testing.T) {
 	t.Parallel()
 	mixed := logtest.New()
 	mixed.HasOlder.Store(true)
@@ -31,7 +31,7 @@ func TestAnObstacleNamesItsCause(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer s.Close()
-		if got, _, _ := strings.Cut(Obstacle(s, revision.Latest), ","); got != c.want {
+		if got, _, _ := strings.Cut(Blocker(s, revision.Latest), ","); got != c.want {
 			t.Errorf("%s gets %q, want %q", name, got, c.want)
 		}
 	}

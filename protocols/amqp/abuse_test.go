@@ -52,11 +52,11 @@ func TestClientThatReadsNothingHarmsNobodyAndIsBounded(t *testing.T) {
 	roundTrips(t, b.open(), "own", 200)
 	// Far from all of it is on its way: the rest waits in the queue, for somebody who reads.
 	seed.Await(t, "deliveries stop", func() bool {
-		before := b.server.Figures().Delivered
+		before := b.server.Stats().Delivered
 		roundTrips(t, pub, "own", 20)
-		return b.server.Figures().Delivered == before
+		return b.server.Stats().Delivered == before
 	})
-	if sent := b.server.Figures().Delivered * int64(len(body)); sent > total/2 {
+	if sent := b.server.Stats().Delivered * int64(len(body)); sent > total/2 {
 		t.Errorf("%d bytes were delivered to a client that reads nothing", sent)
 	}
 	ds, err := b.open().Consume("orders", "", true, false, false, false, nil)
@@ -90,12 +90,12 @@ func TestClientThatTakesNothingIsGivenUp(t *testing.T) {
 		}
 		time.Sleep(limit - time.Millisecond)
 		synctest.Wait()
-		if f := b.server.Figures(); f.Connections != 2 || f.Delivered == 0 || f.Delivered == n {
+		if f := b.server.Stats(); f.Connections != 2 || f.Delivered == 0 || f.Delivered == n {
 			t.Errorf("before the time is over: %+v", f)
 		}
 		time.Sleep(time.Millisecond)
 		synctest.Wait()
-		if f := b.server.Figures(); f.Connections != 1 || f.SlowClients != 1 {
+		if f := b.server.Stats(); f.Connections != 1 || f.SlowClients != 1 {
 			t.Errorf("when the time is over: %+v", f)
 		}
 		b.ready("orders", n)
@@ -120,7 +120,7 @@ func TestHalfAFrameAndThenSilenceHarmsNobody(t *testing.T) {
 	for _, r := range half {
 		r.sock.Close()
 	}
-	seed.Await(t, "all are gone", func() bool { return b.server.Figures().Connections == 1 })
+	seed.Await(t, "all are gone", func() bool { return b.server.Stats().Connections == 1 })
 }
 
 // It measures the memory of the process, so it runs alone.
@@ -174,7 +174,7 @@ func TestRandomBytesNeverHarmTheBroker(t *testing.T) {
 		r.sock.Close()
 	}
 	roundTrips(t, own, "own", 10)
-	seed.Await(t, "all are gone", func() bool { return b.server.Figures().Connections == 1 })
+	seed.Await(t, "all are gone", func() bool { return b.server.Stats().Connections == 1 })
 }
 
 // appendRandomFrame appends a frame: usually of a method that exists, on a channel that is likely
@@ -265,10 +265,10 @@ func TestNoGoroutineOutlivesItsConnection(t *testing.T) {
 		lingering = nil
 	}
 	play(1)
-	seed.Await(t, "the first are gone", func() bool { return b.server.Figures().Connections == 0 })
+	seed.Await(t, "the first are gone", func() bool { return b.server.Stats().Connections == 0 })
 	before := runtime.NumGoroutine()
 	play(20)
-	seed.Await(t, "all goroutines end", func() bool { return b.server.Figures().Connections == 0 && runtime.NumGoroutine() <= before+2 })
+	seed.Await(t, "all goroutines end", func() bool { return b.server.Stats().Connections == 0 && runtime.NumGoroutine() <= before+2 })
 }
 
 func TestHalfSentMessagesOfAConnectionAreBounded(t *testing.T) {
@@ -355,7 +355,7 @@ func TestLostPublisherOnAFullDiskGivesBackWhatItHeld(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	isBlocked := func() bool { return b.server.Figures().PublishersBlocked == 1 }
+	isBlocked := func() bool { return b.server.Stats().PublishersBlocked == 1 }
 	for sent := int64(1); !isBlocked(); sent++ {
 		if sent > 1000 {
 			t.Fatal("the disk does not get full")
@@ -368,10 +368,10 @@ func TestLostPublisherOnAFullDiskGivesBackWhatItHeld(t *testing.T) {
 	}
 	// There is room for one message beside the one that is being committed. With the next message
 	// the reader waits, and reads nothing more.
-	taken := b.server.Figures().Published
+	taken := b.server.Stats().Published
 	r.write(m)
 	r.write(m)
-	seed.Await(t, "the reader waits", func() bool { return b.server.Figures().Published == taken+2 })
+	seed.Await(t, "the reader waits", func() bool { return b.server.Stats().Published == taken+2 })
 	if err := r.sock.SetWriteDeadline(time.Now().Add(200 * time.Millisecond)); err != nil {
 		t.Fatal(err)
 	}
@@ -390,7 +390,7 @@ func TestLostPublisherOnAFullDiskGivesBackWhatItHeld(t *testing.T) {
 	r.sock.Close()
 	b.ready("orders", 3)
 	mem.SetCapacity(-1)
-	seed.Await(t, "the connection ends", func() bool { return b.server.Figures().Connections == 1 })
+	seed.Await(t, "the connection ends", func() bool { return b.server.Stats().Connections == 1 })
 	if d, ok, err := pub.Get("orders", true); err != nil || !ok || string(d.Body) != "a" || !d.Redelivered {
 		t.Errorf("%v %v %+v", ok, err, d)
 	}

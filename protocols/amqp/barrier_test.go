@@ -67,7 +67,7 @@ func TestBarrierHoldsAcksAndTheirCreditWhileAPublishIsBlocked(t *testing.T) {
 			q.t.Fatalf("got %s, want the requeued job", d.Body)
 		}
 		nothing(q.t, jobs)
-		if f := q.b.server.Figures(); f.Acknowledged+f.Rejected != 0 {
+		if f := q.b.server.Stats(); f.Acknowledged+f.Rejected != 0 {
 			q.t.Fatalf("settlements have overtaken the result: %+v", f)
 		}
 		free()
@@ -171,7 +171,7 @@ func TestPublishThatFailsAtItsCommitRequeuesOnlyTheJobsOfItsChannel(t *testing.T
 		r.channelClosed(channel, wire.NotFound)
 		r.send(0, &wire.ConnectionClose{})
 		expect[wire.ConnectionCloseOk](r, 0)
-		if got := behind.server.Figures().Acknowledged; got != 1-requeued {
+		if got := behind.server.Stats().Acknowledged; got != 1-requeued {
 			t.Errorf("after a failure on channel %d, %d jobs are acknowledged", channel, got)
 		}
 		nodes[0].ready("q", requeued)

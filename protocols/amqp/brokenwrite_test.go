@@ -72,7 +72,7 @@ func TestFailedWriteIsALostConnection(t *testing.T) {
 		if d, _, err := ch.Get("q", true); err != nil || d.Headers["x-delivery-count"] != int64(1) {
 			t.Errorf("the next delivery has the headers %v, and the error %v", d.Headers, err)
 		}
-		if n := b.server.Figures().ConnectionErrors; n != 0 {
+		if n := b.server.Stats().ConnectionErrors; n != 0 {
 			t.Errorf("%d connection errors are counted", n)
 		}
 		mu.Lock()

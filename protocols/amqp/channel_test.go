@@ -58,7 +58,7 @@ func TestChannelNumbersAreUsedAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n := b.server.Figures().Channels; n != 0 {
+	if n := b.server.Stats().Channels; n != 0 {
 		t.Errorf("%d channels are open", n)
 	}
 }

@@ -43,7 +43,7 @@ func TestWhatIsNotAMQPIsClosedWithoutAnAnswer(t *testing.T) {
 			t.Errorf("%.20q was answered with %q", garbage, got)
 		}
 	}
-	seed.Await(t, "all connections end", func() bool { return b.server.Figures().Connections == 0 })
+	seed.Await(t, "all connections end", func() bool { return b.server.Stats().Connections == 0 })
 }
 
 func TestServerSaysWhatItIs(t *testing.T) {
@@ -157,8 +157,8 @@ func TestHeartbeatsGoBothWaysAndSilenceEndsTheConnection(t *testing.T) {
 		if took := time.Since(began); took != 2*time.Second {
 			t.Errorf("dropped after %v", took)
 		}
-		if beats < 3 || b.server.Figures().HeartbeatsMissed != 1 {
-			t.Errorf("%d heartbeats came; figures %+v", beats, b.server.Figures())
+		if beats < 3 || b.server.Stats().HeartbeatsMissed != 1 {
+			t.Errorf("%d heartbeats came; figures %+v", beats, b.server.Stats())
 		}
 	})
 }
@@ -177,7 +177,7 @@ func TestAnyFrameCountsAsLife(t *testing.T) {
 		}
 		silent.ended()
 		synctest.Wait()
-		if n := b.server.Figures(); n.Connections != 2 || n.HeartbeatsMissed != 1 {
+		if n := b.server.Stats(); n.Connections != 2 || n.HeartbeatsMissed != 1 {
 			t.Errorf("figures %+v", n)
 		}
 		beating.send(0, &wire.ConnectionClose{})
@@ -246,7 +246,7 @@ func TestFailedLoginIsToldOnlyToThoseWhoUnderstand(t *testing.T) {
 			t.Errorf("%s %q: closed about method %d of class %d", c.mechanism, c.response, m.MethodID, m.ClassID)
 		}
 	}
-	if n := b.server.Figures().LoginsRefused; n != 3 {
+	if n := b.server.Stats().LoginsRefused; n != 3 {
 		t.Errorf("%d logins were refused", n)
 	}
 	_, err := client.Dial("amqp://guest:wrong@" + b.addr + "/")
@@ -310,7 +310,7 @@ func TestSilentHandshakeIsCutOff(t *testing.T) {
 				t.Errorf("after %q: %v, after %v", sent, err, time.Since(began))
 			}
 		}
-		if n := b.server.Figures().HandshakesFailed; n != 4 {
+		if n := b.server.Stats().HandshakesFailed; n != 4 {
 			t.Errorf("%d handshakes failed", n)
 		}
 	}, func(o *Options) { o.Limits.HandshakeTimeout = limit })
@@ -500,7 +500,7 @@ func TestDrainTellsClientsAndConfirmsWhatItHasTaken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	seed.Await(t, "the message arrives", func() bool { return b.server.Figures().Published == 1 })
+	seed.Await(t, "the message arrives", func() bool { return b.server.Stats().Published == 1 })
 	b.stop()
 	select {
 	case e := <-closed:
@@ -579,21 +579,21 @@ func TestOnlyClientsThatUnderstandAreToldOfBlocking(t *testing.T) {
 	mem.SetCapacity(mem.Used())
 	body := strings.Repeat("x", 100_000)
 	sent := 0
-	for b.server.Figures().PublishersBlocked < 2 {
+	for b.server.Stats().PublishersBlocked < 2 {
 		if sent++; sent > 1000 {
 			t.Fatal("the disk does not get full")
 		}
 		for _, r := range []*raw{reported, untold} {
-			before := b.server.Figures()
+			before := b.server.Stats()
 			r.publish(1, "orders", body)
 			seed.Await(t, "it is confirmed or blocked", func() bool {
-				f := b.server.Figures()
+				f := b.server.Stats()
 				return f.Confirmed > before.Confirmed || f.PublishersBlocked == 2 || f.PublishersBlocked > before.PublishersBlocked || f.Published > before.Published && f.PublishersBlocked > 0
 			})
 		}
 	}
 	mem.SetCapacity(-1)
-	seed.Await(t, "all are confirmed", func() bool { f := b.server.Figures(); return f.Confirmed == f.Published })
+	seed.Await(t, "all are confirmed", func() bool { f := b.server.Stats(); return f.Confirmed == f.Published })
 	for _, c := range []struct {
 		r        *raw
 		reported bool

@@ -141,7 +141,7 @@ func TestPrefetchOfConsumersAndOfTheChannel(t *testing.T) {
 				t.Fatal(err)
 			}
 			seed.Await(t, "the prefetch is used again", func() bool { return count() == 2*c.comes })
-			seed.Await(t, "all are acknowledged", func() bool { return b.server.Figures().Acknowledged == int64(c.comes) })
+			seed.Await(t, "all are acknowledged", func() bool { return b.server.Stats().Acknowledged == int64(c.comes) })
 		})
 	}
 }
@@ -160,15 +160,15 @@ func TestPrefetchOfTheChannelChangesAtOnceAndThatOfConsumersForNewOnes(t *testin
 	if _, err := ch.Consume("orders", "", false, false, false, false, nil); err != nil {
 		t.Fatal(err)
 	}
-	seed.Await(t, "three come", func() bool { return b.server.Figures().Delivered == 3 })
+	seed.Await(t, "three come", func() bool { return b.server.Stats().Delivered == 3 })
 	if err := ch.Qos(10, 0, true); err != nil {
 		t.Fatal(err)
 	}
-	seed.Await(t, "ten come", func() bool { return b.server.Figures().Delivered == 10 })
+	seed.Await(t, "ten come", func() bool { return b.server.Stats().Delivered == 10 })
 	if err := ch.Qos(1, 0, false); err != nil { // limits later consumers, and lifts the channel's limit
 		t.Fatal(err)
 	}
-	seed.Await(t, "all come", func() bool { return b.server.Figures().Delivered == 100 })
+	seed.Await(t, "all come", func() bool { return b.server.Stats().Delivered == 100 })
 }
 
 // The consumers work in step. On a busy machine, one whose thread waits would rightly get less.
@@ -199,7 +199,7 @@ func TestConsumersShareByTurns(t *testing.T) {
 			}
 		}
 	}
-	seed.Await(t, "all are acknowledged", func() bool { return b.server.Figures().Acknowledged == 600 })
+	seed.Await(t, "all are acknowledged", func() bool { return b.server.Stats().Acknowledged == 600 })
 }
 
 func TestSlowConsumerDoesNotHoldUpOthers(t *testing.T) {
@@ -246,7 +246,7 @@ func TestGetSaysWhatRemains(t *testing.T) {
 	if _, ok, err := ch.Get("orders", false); ok || err != nil {
 		t.Errorf("one more, %v", err)
 	}
-	if f := b.server.Figures(); f.Got != 3 || f.GotNothing != 1 {
+	if f := b.server.Stats(); f.Got != 3 || f.GotNothing != 1 {
 		t.Errorf("figures %+v", f)
 	}
 }
@@ -296,7 +296,7 @@ func TestGetAndConsumeDeliverEachMessageToOneOnly(t *testing.T) {
 		}()
 	}
 	wg.Wait()
-	seed.Await(t, "all are acknowledged", func() bool { return b.server.Figures().Acknowledged == n })
+	seed.Await(t, "all are acknowledged", func() bool { return b.server.Stats().Acknowledged == n })
 	lock.Lock()
 	defer lock.Unlock()
 	for body, times := range seen {
@@ -371,7 +371,7 @@ func TestRejectedForGoodIsGone(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.ready("orders", 0)
-	if n := b.server.Figures().Rejected; n != 3 {
+	if n := b.server.Stats().Rejected; n != 3 {
 		t.Errorf("%d were rejected", n)
 	}
 }
@@ -543,7 +543,7 @@ func TestConsumerTimeoutCancelsTheConsumerOrClosesTheChannel(t *testing.T) {
 	r.content(1)
 	seed.Await(t, "the channel is closed", func() bool {
 		sweep()
-		return b.server.Figures().ChannelErrors == 1
+		return b.server.Stats().ChannelErrors == 1
 	})
 	r.channelClosed(1, wire.PreconditionFailed)
 	b.ready("orders", 1)

@@ -83,7 +83,7 @@ func explain(err error) *exception {
 	case errors.Is(err, budget.ErrFull): // the same response as RabbitMQ's at its queue limit
 		return &exception{code: wire.PreconditionFailed, text: text}
 	case errtype.Is[*message.TooLargeError](err), errtype.Is[*publish.FullError](err), errtype.Is[*publish.OverflowError](err), errtype.Is[*topic.ImportError](err),
-		errtype.Is[*publish.SchemaError](err), errtype.Is[*topic.MisfitError](err):
+		errtype.Is[*publish.SchemaError](err), errtype.Is[*topic.ViolationError](err):
 		return &exception{code: wire.PreconditionFailed, text: text}
 	case errtype.Is[*wire.SyntaxError](err), errtype.Is[*message.PropertiesError](err), errtype.Is[*message.TableError](err):
 		return &exception{code: wire.SyntaxErrorCode, text: text}

@@ -46,7 +46,7 @@ func TestPublishedMessagesAreConfirmedDeliveredAndGoneWhenAcknowledged(t *testin
 		t.Fatal(err)
 	}
 	b.ready("orders", 0)
-	f := b.server.Figures()
+	f := b.server.Stats()
 	if f.Published != n || f.Confirmed != n || f.Delivered != n || f.Acknowledged != n {
 		t.Errorf("figures %+v", f)
 	}

@@ -151,11 +151,11 @@ func (b *broker) stop() {
 		b.t.Errorf("draining: %v", err)
 	}
 	b.handlers.Wait()
-	if n := b.server.Figures(); n.Connections != 0 || n.Channels != 0 || n.Consumers != 0 {
+	if n := b.server.Stats(); n.Connections != 0 || n.Channels != 0 || n.Consumers != 0 {
 		b.t.Errorf("after the end there are %d connections, %d channels, %d consumers", n.Connections, n.Channels, n.Consumers)
 	}
 	seed.Await(b.t, "the connections have released their memory", func() bool {
-		used := b.store.Memory().Figures().Used
+		used := b.store.Memory().Stats().Used
 		return used[budget.Incoming]+used[budget.Outgoing]+used[budget.Spare] == 0
 	})
 	if err := b.store.Close(); err != nil {

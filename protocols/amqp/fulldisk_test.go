@@ -42,13 +42,13 @@ func TestACopyThatWaitsForDiskSpaceHoldsUpNoOtherSettlement(t *testing.T) {
 			defer free()
 			q.check(errors.Join(large.Reject(c.requeue), small.Ack(false)))
 			q.sweepAfter(2 * time.Second)
-			if f := q.b.queues.Figures(); f.Settled != 1 || f.Out != 1 {
+			if f := q.b.queues.Stats(); f.Settled != 1 || f.Out != 1 {
 				q.t.Fatalf("%v: %d messages are settled and %d unsettled, want 1 each", c.args, f.Settled, f.Out)
 			}
 			q.expectCount(0)
 			q.check(q.Close())
 			free()
-			for i := 0; i < 10 && q.b.queues.Figures().Out > 0; i++ {
+			for i := 0; i < 10 && q.b.queues.Stats().Out > 0; i++ {
 				q.sweepAfter(time.Second)
 			}
 			q.b.ready(c.target, 1)

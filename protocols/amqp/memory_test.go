@@ -29,7 +29,7 @@ func (b *broker) exhaust(k budget.Kind) (release func()) {
 func (b *broker) expectUsed(k budget.Kind, want bool) {
 	b.t.Helper()
 	synctest.Wait()
-	if n := b.store.Memory().Figures().Used[k] % testMemory; n > 0 != want {
+	if n := b.store.Memory().Stats().Used[k] % testMemory; n > 0 != want {
 		b.t.Errorf("%d bytes of %v memory are in use", n, k)
 	}
 }

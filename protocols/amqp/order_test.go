@@ -114,5 +114,5 @@ func TestAPublishBehindARequeueWithoutRoomIsToldThatItIsBlocked(t *testing.T) {
 		t.Fatal(err)
 	}
 	put(t, ch, "q", "b")
-	seed.Await(t, "publishing is blocked", func() bool { return b.server.Figures().PublishersBlocked == 1 })
+	seed.Await(t, "publishing is blocked", func() bool { return b.server.Stats().PublishersBlocked == 1 })
 }

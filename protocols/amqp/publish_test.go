@@ -80,7 +80,7 @@ func TestUnroutableMandatoryMessageIsReturnedBeforeItIsConfirmed(t *testing.T) {
 		t.Errorf("%+v", a)
 	}
 	b.ready("orders", 1)
-	if f := b.server.Figures(); f.Returned != 1 || f.Unroutable != 2 || f.Published != 3 || f.Confirmed != 3 {
+	if f := b.server.Stats(); f.Returned != 1 || f.Unroutable != 2 || f.Published != 3 || f.Confirmed != 3 {
 		t.Errorf("figures %+v", f)
 	}
 }
@@ -471,7 +471,7 @@ func TestFullDiskBlocksPublishersAndNobodyElse(t *testing.T) {
 		}
 	}
 	b.ready("orders", int64(len(confirms)))
-	if n := b.server.Figures(); n.PublishersBlocked == 0 || n.Refused != 0 {
+	if n := b.server.Stats(); n.PublishersBlocked == 0 || n.Refused != 0 {
 		t.Errorf("figures %+v", n)
 	}
 }

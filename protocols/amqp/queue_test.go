@@ -24,7 +24,7 @@ func TestDeclareSaysHowManyMessagesAndConsumersThereAre(t *testing.T) {
 	if _, err := other.Consume("orders", "", false, false, false, false, nil); err != nil {
 		t.Fatal(err)
 	}
-	seed.Await(t, "both others are delivered", func() bool { return b.server.Figures().Delivered == 2 })
+	seed.Await(t, "both others are delivered", func() bool { return b.server.Stats().Delivered == 2 })
 	q, err := ch.QueueDeclare("orders", true, false, false, false, nil)
 	if err != nil || q.Messages != 0 || q.Consumers != 1 || q.Name != "orders" {
 		t.Errorf("%+v %v", q, err)
@@ -341,7 +341,7 @@ func TestConsumersThatDoNotUnderstandCancelAreNotTold(t *testing.T) {
 	if _, err := b.open().QueueDelete("orders", false, false, false); err != nil {
 		t.Fatal(err)
 	}
-	seed.Await(t, "the consumer is gone", func() bool { return b.server.Figures().Consumers == 0 })
+	seed.Await(t, "the consumer is gone", func() bool { return b.server.Stats().Consumers == 0 })
 	r.send(1, &wire.BasicQos{})
 	expect[wire.BasicQosOk](r, 1)
 }

@@ -77,7 +77,7 @@ func TestEveryNodeRoutesTheSameFromBindOk(t *testing.T) {
 	}
 	a.holds("q", "not mandatory", "both")
 	a.holds("r", "both", "second")
-	if f := behind.server.Figures(); f.Unroutable != 2 || f.Returned != 2 {
+	if f := behind.server.Stats(); f.Unroutable != 2 || f.Returned != 2 {
 		t.Errorf("%d unroutable and %d returned messages, want 2 each", f.Unroutable, f.Returned)
 	}
 
@@ -111,13 +111,13 @@ func TestEveryNodeRoutesTheSameFromDeleteOk(t *testing.T) {
 // refusingSchemas is a registry by which no message fits.
 type refusingSchemas struct{}
 
-func (refusingSchemas) Note(topic.Misfit) {}
+func (refusingSchemas) Note(topic.Violation) {}
 
 func (refusingSchemas) Check(string, *topic.SchemaRule) topic.SchemaCheck {
-	return func(topic.Contents, bool) ([]byte, error) { return nil, &topic.MisfitError{Reason: "it is bad"} }
+	return func(topic.Contents, bool) ([]byte, error) { return nil, &topic.ViolationError{Reason: "it is bad"} }
 }
 
-func TestReroutedMisfitWithoutAConfirmEndsItsChannel(t *testing.T) {
+func TestReroutedViolationWithoutAConfirmEndsItsChannel(t *testing.T) {
 	t.Parallel()
 	current, behind := newLaggingCluster(t)
 	behind.topics.AttachSchemas(refusingSchemas{})
@@ -138,9 +138,9 @@ type countingSchemas struct {
 	misfits atomic.Int64
 }
 
-func (s *countingSchemas) Note(topic.Misfit) { s.misfits.Add(1) }
+func (s *countingSchemas) Note(topic.Violation) { s.misfits.Add(1) }
 
-func TestReroutedMisfitIsCountedOnce(t *testing.T) {
+func TestReroutedViolationIsCountedOnce(t *testing.T) {
 	t.Parallel()
 	current, behind := newLaggingCluster(t)
 	var schemas countingSchemas

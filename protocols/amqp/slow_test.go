@@ -71,10 +71,10 @@ func TestSlowConsumerIsCutOffWhenItsHeartbeatsEnd(t *testing.T) {
 		}
 		time.Sleep(21 * time.Second)
 		synctest.Wait()
-		if f := b.server.Figures(); f.Consumers != 0 || f.HeartbeatsMissed != 1 {
+		if f := b.server.Stats(); f.Consumers != 0 || f.HeartbeatsMissed != 1 {
 			t.Errorf("two heartbeats later: %+v", f)
 		}
 		b.ready("orders", backlog)
-		seed.Await(t, "the socket is closed", func() bool { return b.server.Figures().Connections == 0 })
+		seed.Await(t, "the socket is closed", func() bool { return b.server.Stats().Connections == 0 })
 	})
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 )
 
-// Figures holds the front-end's statistics: counters since it was created, and current values.
-type Figures struct {
+// Stats holds the front-end's statistics: counters since it was created, and current values.
+type Stats struct {
 	Connections int64 // currently open
 	Channels    int64 // currently open
 	Consumers   int64 // currently active
@@ -39,7 +39,7 @@ type Figures struct {
 	PublishersBlocked int64 // times that a connection's publishing had to wait for disk space
 }
 
-// counters holds the atomic counters and gauges behind Figures.
+// counters holds the atomic counters and gauges behind Stats.
 type counters struct {
 	amqpconn.Counters
 	amqpconn.SettleCounters
@@ -53,10 +53,10 @@ type counters struct {
 	confirmTimes timing.Histogram
 }
 
-// Figures returns the front-end's current statistics.
-func (s *Server) Figures() Figures {
+// Stats returns the front-end's current statistics.
+func (s *Server) Stats() Stats {
 	c := &s.counts
-	return Figures{
+	return Stats{
 		Connections: c.connections.Load(), Channels: c.channels.Load(), Consumers: c.consumers.Load(),
 		Accepted: c.accepted.Load(), HandshakesFailed: c.handshakesFailed.Load(), LoginsRefused: c.loginsRefused.Load(),
 		HeartbeatsMissed: c.heartbeatsMissed.Load(), SlowClients: c.SlowClients.Load(), ConnectionErrors: c.connectionErrors.Load(),

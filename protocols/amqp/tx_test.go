@@ -111,7 +111,7 @@ func TestTxIsOneDurableEntryOfTheLog(t *testing.T) {
 	if now, _ := b.store.Following(); now != before+1 {
 		t.Errorf("the commit made %d entries", now-before)
 	}
-	if f := b.queues.Figures(); f.Settled != n-1 || f.Discarded != 1 || f.Out != 0 {
+	if f := b.queues.Stats(); f.Settled != n-1 || f.Discarded != 1 || f.Out != 0 {
 		t.Errorf("the figures are %+v", f)
 	}
 	after.holds("in")
@@ -131,7 +131,7 @@ func TestTxFailsWholeIfADeliveryTimedOut(t *testing.T) {
 	put(t, a.Channel, "out", "result")
 	seed.Await(t, "the delivery should time out", func() bool {
 		_, err := b.queues.Sweep(t.Context())
-		return err == nil && b.queues.Figures().TimedOut == 1
+		return err == nil && b.queues.Stats().TimedOut == 1
 	})
 	refusedWith(t, a.TxCommit(), wire.PreconditionFailed)
 	b.app().holds("in", "job")

@@ -34,7 +34,7 @@ func (p *peer) blockPublishing(handle uint32) {
 	// The figure rises a moment before the publisher stops giving credit.
 	seed.Await(p.t, "publishing is blocked", func() (is bool) {
 		p.server.roster.Each(func(c *connection) { is = is || c.publisher.IsBlocked() })
-		return is && p.server.Figures().PublishersBlocked == 1
+		return is && p.server.Stats().PublishersBlocked == 1
 	})
 }
 
@@ -181,7 +181,7 @@ func TestMessageInDoubtGetsNoOutcomeAndEndsItsConnection(t *testing.T) {
 // unreachableSchemas is a registry that cannot ask the other nodes.
 type unreachableSchemas struct{}
 
-func (unreachableSchemas) Note(topic.Misfit) {}
+func (unreachableSchemas) Note(topic.Violation) {}
 
 func (unreachableSchemas) Check(string, *topic.SchemaRule) topic.SchemaCheck {
 	return func(topic.Contents, bool) ([]byte, error) {
@@ -193,7 +193,7 @@ func (unreachableSchemas) Check(string, *topic.SchemaRule) topic.SchemaCheck {
 type refusingSchemas struct{ unreachableSchemas }
 
 func (refusingSchemas) Check(string, *topic.SchemaRule) topic.SchemaCheck {
-	return func(topic.Contents, bool) ([]byte, error) { return nil, &topic.MisfitError{Reason: "it is bad"} }
+	return func(topic.Contents, bool) ([]byte, error) { return nil, &topic.ViolationError{Reason: "it is bad"} }
 }
 
 func TestSettledMessageThatIsRefusedWhenReroutedEndsItsLink(t *testing.T) {
@@ -247,7 +247,7 @@ func TestAMessageForAQueueThatAnotherNodeHasDeletedGetsNoOutcome(t *testing.T) {
 	seed.Await(t, "the message is routed", func() bool { return behind.server.counts.published.Load() == 1 })
 	seat.Release()
 	p.reported(expect[*wire.Detach](p).Error, wire.ResourceDeleted)
-	seed.Await(t, "the message is unroutable", func() bool { return behind.server.Figures().Unroutable == 1 })
+	seed.Await(t, "the message is unroutable", func() bool { return behind.server.Stats().Unroutable == 1 })
 }
 
 func TestReroutedMessageThatCannotBeJudgedIsNotRejected(t *testing.T) {

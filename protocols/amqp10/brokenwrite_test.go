@@ -77,7 +77,7 @@ func TestFailedWriteIsALostConnection(t *testing.T) {
 	if m := b.expectBody(b.receiverOn(b.session(), "q", amqp.ReceiverOptions{}), 0); m.Header.DeliveryCount != 1 {
 		t.Errorf("the delivery-count is %d", m.Header.DeliveryCount)
 	}
-	if n := b.server.Figures().ConnectionErrors; n != 0 {
+	if n := b.server.Stats().ConnectionErrors; n != 0 {
 		t.Errorf("%d connection errors are counted", n)
 	}
 	log.mu.Lock()

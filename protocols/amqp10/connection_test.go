@@ -95,7 +95,7 @@ func TestRevokedRightsEndLinksAndConnections(t *testing.T) {
 	s := b.begin(c)
 	toA, toB := b.sender(s, "/queues/a"), b.sender(s, "/queues/b")
 	b.permit("ann", "", "", "")
-	seed.Await(t, "the link to a is detached", func() bool { return b.server.Figures().Links == 1 })
+	seed.Await(t, "the link to a is detached", func() bool { return b.server.Stats().Links == 1 })
 	b.check(toB.Send(b.ctx, amqp.NewMessage(nil), nil))
 	b.refused(toA.Send(b.ctx, amqp.NewMessage(nil), nil), wire.UnauthorizedAccess)
 
@@ -111,7 +111,7 @@ func TestDrainTellsOutcomesBeforeItCloses(t *testing.T) {
 	p := b.peer()
 	p.attachSender(0, targetAt("/queues/q"))
 	p.transfer(wire.Transfer{}, dataSection("last"))
-	seed.Await(t, "the message is taken", func() bool { return b.server.Figures().Published == 1 })
+	seed.Await(t, "the message is taken", func() bool { return b.server.Stats().Published == 1 })
 	drained := make(chan error)
 	go func() { drained <- b.server.Drain(context.Background()) }()
 	if d := expect[*wire.Disposition](p); d.State.Kind != wire.Accepted {
@@ -130,7 +130,7 @@ func TestIdleTimeoutsInBothDirections(t *testing.T) {
 	p := b.connect()
 	p.raw(open)
 	io.Copy(io.Discard, p.in)
-	if n := b.server.Figures().HeartbeatsMissed; n != 1 {
+	if n := b.server.Stats().HeartbeatsMissed; n != 1 {
 		t.Errorf("%d connections were closed for their silence", n)
 	}
 
@@ -212,7 +212,7 @@ func TestClientThatNeverReadsIsClosed(t *testing.T) {
 			t.Fatal("the broker reads on, although its answers pile up")
 		}
 	}
-	seed.Await(t, "the client counts as slow", func() bool { return b.server.Figures().SlowClients == 1 })
+	seed.Await(t, "the client counts as slow", func() bool { return b.server.Stats().SlowClients == 1 })
 }
 
 // undecided are logins whose issuer is down.

@@ -33,7 +33,7 @@ func (b *broker) enqueue(name, body string) {
 	b.t.Helper()
 	t, err := b.topics.Find("/", name)
 	b.check(err)
-	var g publish.Gathering
+	var g publish.WriteBatch
 	b.check(g.Add([]*topic.Topic{t}, &message.Published{RoutingKey: []byte(name), Body: []byte(body)}, time.Now().UnixMilli()))
 	b.check(g.Commit(b.ctx, b.store, logstore.Txn{}))
 }
@@ -126,7 +126,7 @@ func TestCompetingLinksGetEachMessageOnce(t *testing.T) {
 			}
 		}()
 	}
-	seed.Await(t, "all are settled", func() bool { return b.server.Figures().Acknowledged == count && len(bodies) == count })
+	seed.Await(t, "all are settled", func() bool { return b.server.Stats().Acknowledged == count && len(bodies) == count })
 	seen := map[string]bool{}
 	for range count {
 		seen[<-bodies] = true
@@ -199,7 +199,7 @@ func TestConsumerTimeoutDetachesTheLink(t *testing.T) {
 	seed.Await(t, "the link is detached", func() bool {
 		_, err := b.queues.Sweep(b.ctx)
 		b.check(err)
-		return b.server.Figures().Consumers == 0
+		return b.server.Stats().Consumers == 0
 	})
 	b.expectDetach(r, wire.PreconditionFailed)
 	b.ready("q", 1)

@@ -267,11 +267,11 @@ func (s *session) writerCapacity() int {
 		c.Meter.Remind(pause, c.drained)
 		return 0
 	}
-	if capacity := c.out.Room(); capacity > 0 {
+	if capacity := c.out.FreeSpace(); capacity > 0 {
 		return capacity
 	}
 	c.consuming.starve(s)
-	return c.out.Room() // space may have become free before the session was listed
+	return c.out.FreeSpace() // space may have become free before the session was listed
 }
 
 // drained wakes the consumers that have waited for the writer or the quota.

@@ -261,7 +261,7 @@ func TestStalledMessageCountsInTheMemoryBudget(t *testing.T) {
 	r.attach(0, "q")
 	r.flow(0, 0, 1)
 	r.part()
-	seed.Await(t, "the message is counted", func() bool { return memory.Figures().Used[budget.Outgoing] >= 1<<20-1024 })
+	seed.Await(t, "the message is counted", func() bool { return memory.Stats().Used[budget.Outgoing] >= 1<<20-1024 })
 	r.sock.Close()
 	b.ready("q", 1)
 }

@@ -26,7 +26,7 @@ func TestLeavingWithOutcomesInDoubtIsNotAnsweredInOrder(t *testing.T) {
 			p.send(&wire.Disposition{Role: wire.Receiver, First: id, Last: id, Settled: true, State: wire.State{Kind: wire.Accepted}})
 			p.send(leave)
 			if name == "close" { // the answer follows the requeues, which wait for the majority
-				seed.Await(t, "the link has ended", func() bool { return b.server.Figures().Consumers == 0 })
+				seed.Await(t, "the link has ended", func() bool { return b.server.Stats().Consumers == 0 })
 				order.Mend()
 			}
 			p.reported(expect[*wire.Close](p).Error, wire.ConnectionForced)
@@ -48,7 +48,7 @@ func TestCloseOnAFullDiskWaitsOnlyForMessagesThatWereSentSettled(t *testing.T) {
 		p.send(&wire.Close{})
 		want := int64(0)
 		if settled {
-			seed.Await(t, "the link has ended", func() bool { return b.server.Figures().Links == 0 })
+			seed.Await(t, "the link has ended", func() bool { return b.server.Stats().Links == 0 })
 			free()
 			want = 2
 		}

@@ -74,7 +74,7 @@ func conditionOf(err error) string {
 		errtype.Is[*exchange.PairingError](err),
 		errtype.Is[*queue.InUseError](err), errtype.Is[*queue.NotEmptyError](err), errtype.Is[*topic.ConfigError](err), errtype.Is[*topic.ImportError](err),
 		errtype.Is[*exchange.InequivalentError](err), errtype.Is[*exchange.ArgumentError](err), errtype.Is[*exchange.InUseError](err),
-		errtype.Is[*exchange.TypeError](err), errtype.Is[*publish.SchemaError](err), errtype.Is[*topic.MisfitError](err):
+		errtype.Is[*exchange.TypeError](err), errtype.Is[*publish.SchemaError](err), errtype.Is[*topic.ViolationError](err):
 		return wire.PreconditionFailed
 	case errtype.Is[*queue.LimitError](err), errtype.Is[*publish.FullError](err), errtype.Is[*publish.OverflowError](err), errtype.Is[*amqpconn.TxLimitError](err),
 		errtype.Is[*logstore.DiskFullError](err), errtype.Is[*logstore.LimitError](err), errors.Is(err, budget.ErrFull):

@@ -35,7 +35,7 @@ func TestAFailingMessageLetsTheOthersPassInEveryQueueOfALink(t *testing.T) {
 		s, l := b.jmsClient("a").subscribe("x", oneByOne(o)), b.sender(b.session(), "")
 		b.relay(l, "x", "bad", nil)
 		b.relay(l, "x", "good", nil)
-		if s.passes(10); b.queues.Figures().Delayed != 1 {
+		if s.passes(10); b.queues.Stats().Delayed != 1 {
 			t.Errorf("%+v: the failing message does not wait", o)
 		}
 	}

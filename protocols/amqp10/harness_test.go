@@ -101,7 +101,7 @@ func newBroker(t testing.TB, lo logstore.Options, change ...func(*Options)) *bro
 		}),
 	})
 	b.check(err)
-	if lo.Sequencer != nil { // a node of a cluster finds dealt messages only so
+	if lo.Sequencer != nil { // a node of a cluster finds assigned messages only so
 		var following sync.WaitGroup
 		following.Go(func() { _ = b.queues.Follow(ctx) }) // it ends with the test, or with the store
 		t.Cleanup(func() { cancel(); following.Wait() })
@@ -169,11 +169,11 @@ func (b *broker) stop() {
 }
 
 func (b *broker) checkNothingIsLeft() {
-	if f := b.server.Figures(); f.Connections != 0 || f.Sessions != 0 || f.Links != 0 || f.Publishers != 0 || f.Consumers != 0 {
+	if f := b.server.Stats(); f.Connections != 0 || f.Sessions != 0 || f.Links != 0 || f.Publishers != 0 || f.Consumers != 0 {
 		b.t.Errorf("after the end the figures are %+v", f)
 	}
 	seed.Await(b.t, "the connections have released their memory", func() bool {
-		used := b.store.Memory().Figures().Used
+		used := b.store.Memory().Stats().Used
 		return used[budget.Incoming]+used[budget.Outgoing]+used[budget.Spare] == 0
 	})
 }

@@ -121,7 +121,7 @@ func (in *inbound) grant() {
 			c.input.want(in)
 			return
 		}
-		capacity := c.publisher.Room()
+		capacity := c.publisher.FreeSpace()
 		if capacity == 0 {
 			c.input.want(in)
 			return

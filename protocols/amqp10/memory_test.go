@@ -46,13 +46,13 @@ func TestStalledSenderIsEvictedWhenAnotherWaitsForItsMemory(t *testing.T) {
 	for range 10 {
 		stalled.transfer(wire.Transfer{More: true}, make([]byte, 100_000))
 	}
-	seed.Await(t, "the half message counts", func() bool { return memory.Figures().Used[budget.Incoming] >= 3_000_000 })
+	seed.Await(t, "the half message counts", func() bool { return memory.Stats().Used[budget.Incoming] >= 3_000_000 })
 	l, sent := b.sender(b.session(), "q"), make(chan error)
 	go func() { sent <- l.Send(b.ctx, amqp.NewMessage(make([]byte, 1<<20)), nil) }()
-	seed.Await(t, "the other sender waits", func() bool { return memory.Figures().Waiting > 0 })
+	seed.Await(t, "the other sender waits", func() bool { return memory.Stats().Waiting > 0 })
 	seed.Await(t, "a client is evicted", func() bool {
 		memory.Sweep(time.Second, 2*time.Second)
-		return memory.Figures().Evictions > 0
+		return memory.Stats().Evictions > 0
 	})
 	stalled.reported(expect[*wire.Close](stalled).Error, wire.ResourceLimitExceeded)
 	b.check(<-sent)

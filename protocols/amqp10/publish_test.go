@@ -182,7 +182,7 @@ func TestOutcomesOfARelay(t *testing.T) {
 	}
 	// A message that is sent settled has no outcome, so only the end of its link can tell.
 	b.check(relay.Send(b.ctx, addressedTo("/queues/theirs"), &amqp.SendOptions{Settled: true}))
-	seed.Await(t, "the link is detached", func() bool { return b.server.Figures().LinkErrors == 1 })
+	seed.Await(t, "the link is detached", func() bool { return b.server.Stats().LinkErrors == 1 })
 }
 
 func TestFullQueueIsNamedInTheRejection(t *testing.T) {

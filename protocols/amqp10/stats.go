@@ -7,8 +7,8 @@ import (
 	"github.com/polylog-broker/polylog/protocols/internal/amqpconn"
 )
 
-// Figures holds the front-end's statistics: current values, and counters since it was created.
-type Figures struct {
+// Stats holds the front-end's statistics: current values, and counters since it was created.
+type Stats struct {
 	Connections, Sessions, Links int64 // currently open
 	Publishers, Consumers        int64 // currently attached links
 
@@ -48,10 +48,10 @@ type counters struct {
 	confirmTimes timing.Histogram
 }
 
-// Figures returns the front-end's current statistics.
-func (s *Server) Figures() Figures {
+// Stats returns the front-end's current statistics.
+func (s *Server) Stats() Stats {
 	c := &s.counts
-	return Figures{
+	return Stats{
 		Connections: c.connections.Load(), Sessions: c.sessions.Load(), Links: c.links.Load(),
 		Publishers: c.publishers.Load(), Consumers: c.consumers.Load(),
 		HandshakesFailed: c.handshakesFailed.Load(), LoginsRefused: c.loginsRefused.Load(),

@@ -237,7 +237,7 @@ func TestCommitFailsIfItsDeliveryHasGoneBack(t *testing.T) {
 			seed.Await(w.t, "the link is detached", func() bool {
 				_, err := w.queues.Sweep(w.ctx)
 				w.check(err)
-				return w.server.Figures().Consumers == 0
+				return w.server.Stats().Consumers == 0
 			})
 			expect[*wire.Detach](w.peer)
 		},

@@ -21,7 +21,7 @@ import (
 // (KIP-464), v5 is flexible and returns the topic's settings (KIP-525), v6 may be throttled
 // (KIP-599), v7 returns the topic's id (KIP-516).
 
-type topicWish struct {
+type topicRequest struct {
 	name       string // the topic's Kafka name
 	partitions int
 	factor     int // 0 means the default
@@ -29,13 +29,13 @@ type topicWish struct {
 	implicit   topic.Implicit
 }
 
-// wishError is a request that this broker cannot fulfil.
-type wishError struct {
+// unfulfilledError is a request that this broker cannot fulfil.
+type unfulfilledError struct {
 	code int16
 	what string
 }
 
-func (e *wishError) Error() string { return e.what }
+func (e *unfulfilledError) Error() string { return e.what }
 
 // createTopics creates topics concurrently, so that they share one fsync.
 func (c *call) createTopics() {
@@ -56,7 +56,7 @@ func (c *call) createTopics() {
 		out := kmsg.NewCreateTopicsResponseTopic()
 		out.Topic = rt.Topic
 		if n > 1 {
-			setCreateError(&out, &wishError{codeInvalidRequest, "the request has the topic more than once"})
+			setCreateError(&out, &unfulfilledError{codeInvalidRequest, "the request has the topic more than once"})
 			rt = nil
 		}
 		asked = append(asked, rt)
@@ -79,14 +79,14 @@ func setCreateError(out *kmsg.CreateTopicsResponseTopic, err error) {
 }
 
 func (c *call) createTopic(rt *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTopicsResponseTopic, nodes *replication, validateOnly bool) {
-	wish, err := c.server.wish(rt, nodes.members)
+	requested, err := c.server.parseTopicRequest(rt, nodes.members)
 	var t *topic.Topic
 	switch {
 	case err != nil:
 	case validateOnly:
-		err = c.conn.mayCreate(wish)
+		err = c.conn.mayCreate(requested)
 	default:
-		t, err = c.conn.create(c.conn.ctx, wish)
+		t, err = c.conn.create(c.conn.ctx, requested)
 	}
 	if err != nil {
 		setCreateError(out, err)
@@ -94,30 +94,30 @@ func (c *call) createTopic(rt *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTo
 	}
 	if t != nil {
 		out.TopicID = t.ID
-		wish.partitions = len(t.Shards) // an adopted topic may have had more
-		c.meter.Charge(quota.Partitions, float64(wish.partitions))
-		c.server.warnOfFactor(nodes, wish.name, wish.factor)
-		c.server.warnOfMinimum(nodes, wish.name, wish.config[minInSyncName])
-		wish.factor = t.ReplicationFactor()
+		requested.partitions = len(t.Shards) // an adopted topic may have had more
+		c.meter.Charge(quota.Partitions, float64(requested.partitions))
+		c.server.warnOfFactor(nodes, requested.name, requested.factor)
+		c.server.warnOfMinimum(nodes, requested.name, requested.config[minInSyncName])
+		requested.factor = t.ReplicationFactor()
 	}
-	spec, _ := wish.spec(c.conn.namespace) // creating the topic has already validated the spec
+	spec, _ := requested.spec(c.conn.namespace) // creating the topic has already validated the spec
 	created := spec.Preview()
 	if !c.conn.principal().May(access.DescribeConfigs, access.Topic(created)) {
 		out.ConfigErrorCode = codeTopicAuthorizationFailed
 		return
 	}
-	out.NumPartitions, out.ReplicationFactor = int32(wish.partitions), int16(nodes.factor(created))
+	out.NumPartitions, out.ReplicationFactor = int32(requested.partitions), int16(nodes.factor(created))
 	for _, cf := range c.server.topicConfigs(created, nodes) {
 		out.Configs = append(out.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: cf.name, Value: &cf.value, Source: int8(cf.source())})
 	}
 }
 
-// wish parses the request for one topic. ids are the existing brokers.
-func (s *Server) wish(rt *kmsg.CreateTopicsRequestTopic, ids []int32) (topicWish, error) {
-	w := topicWish{name: rt.Topic, partitions: int(rt.NumPartitions), config: map[string]string{}}
+// parseTopicRequest parses the request for one topic. ids are the existing brokers.
+func (s *Server) parseTopicRequest(rt *kmsg.CreateTopicsRequestTopic, ids []int32) (topicRequest, error) {
+	w := topicRequest{name: rt.Topic, partitions: int(rt.NumPartitions), config: map[string]string{}}
 	for _, rc := range rt.Configs {
 		if rc.Value == nil {
-			return w, &wishError{codeInvalidConfig, "configuration " + rc.Name + " has a null value"}
+			return w, &unfulfilledError{codeInvalidConfig, "configuration " + rc.Name + " has a null value"}
 		}
 		w.config[rc.Name] = *rc.Value
 	}
@@ -135,10 +135,10 @@ func (s *Server) wish(rt *kmsg.CreateTopicsRequestTopic, ids []int32) (topicWish
 	case rt.NumPartitions == -1:
 		w.partitions = s.opts.Partitions
 	case rt.NumPartitions <= 0:
-		return w, &wishError{codeInvalidPartitions, "number of partitions must be larger than 0, or -1 for the broker's default"}
+		return w, &unfulfilledError{codeInvalidPartitions, "number of partitions must be larger than 0, or -1 for the broker's default"}
 	}
 	if n := int(rt.ReplicationFactor); n != -1 && (n < 1 || n > len(ids)) {
-		return w, &wishError{codeInvalidReplicationFactor, fmt.Sprintf("replication factor %d is invalid: use 1 to %d (the number of brokers), or -1 for the default", n, len(ids))}
+		return w, &unfulfilledError{codeInvalidReplicationFactor, fmt.Sprintf("replication factor %d is invalid: use 1 to %d (the number of brokers), or -1 for the default", n, len(ids))}
 	}
 	w.factor = max(int(rt.ReplicationFactor), 0)
 	return w, nil
@@ -146,15 +146,15 @@ func (s *Server) wish(rt *kmsg.CreateTopicsRequestTopic, ids []int32) (topicWish
 
 // assigned checks a manual replica assignment. It must list each partition from 0 on once, and give
 // it distinct brokers that exist.
-func assigned(rt *kmsg.CreateTopicsRequestTopic, ids []int32, w *topicWish) error {
+func assigned(rt *kmsg.CreateTopicsRequestTopic, ids []int32, w *topicRequest) error {
 	if rt.NumPartitions != -1 || rt.ReplicationFactor != -1 {
-		return &wishError{codeInvalidRequest, "with a manual replica assignment, the number of partitions and the replication factor must be -1"}
+		return &unfulfilledError{codeInvalidRequest, "with a manual replica assignment, the number of partitions and the replication factor must be -1"}
 	}
 	w.partitions, w.factor = len(rt.ReplicaAssignment), len(rt.ReplicaAssignment[0].Replicas)
 	seen := make([]bool, w.partitions)
 	for _, a := range rt.ReplicaAssignment {
 		if a.Partition < 0 || int(a.Partition) >= w.partitions || seen[a.Partition] {
-			return &wishError{codeInvalidReplicaAssignment, "partitions must be numbered consecutively from 0, without duplicates"}
+			return &unfulfilledError{codeInvalidReplicaAssignment, "partitions must be numbered consecutively from 0, without duplicates"}
 		}
 		seen[a.Partition] = true
 		if err := checkReplicas(a.Partition, a.Replicas, ids); err != nil {
@@ -168,16 +168,16 @@ func assigned(rt *kmsg.CreateTopicsRequestTopic, ids []int32, w *topicWish) erro
 func checkReplicas(partition int32, replicas, brokers []int32) error {
 	for i, id := range replicas {
 		if !slices.Contains(brokers, id) || slices.Contains(replicas[:i], id) {
-			return &wishError{codeInvalidReplicaAssignment, fmt.Sprintf("partition %d is assigned to %v; the brokers are %v", partition, replicas, brokers)}
+			return &unfulfilledError{codeInvalidReplicaAssignment, fmt.Sprintf("partition %d is assigned to %v; the brokers are %v", partition, replicas, brokers)}
 		}
 	}
 	if len(replicas) == 0 {
-		return &wishError{codeInvalidReplicaAssignment, fmt.Sprintf("partition %d has no replicas assigned; the brokers are %v", partition, brokers)}
+		return &unfulfilledError{codeInvalidReplicaAssignment, fmt.Sprintf("partition %d has no replicas assigned; the brokers are %v", partition, brokers)}
 	}
 	return nil
 }
 
-func (w topicWish) spec(namespace string) (topic.Spec, error) {
+func (w topicRequest) spec(namespace string) (topic.Spec, error) {
 	name, err := topic.FromKafkaName(w.name)
 	return topic.Spec{
 		Namespace: namespace, Name: name, Partitions: w.partitions, AckPolicy: topic.Retain, Durable: true, Config: w.config,
@@ -186,7 +186,7 @@ func (w topicWish) spec(namespace string) (topic.Spec, error) {
 }
 
 // spec returns the Spec of a request, if the client may create such a topic.
-func (c *connection) spec(w topicWish) (topic.Spec, error) {
+func (c *connection) spec(w topicRequest) (topic.Spec, error) {
 	spec, err := w.spec(c.namespace)
 	if err == nil {
 		err = c.principal().AllowCreate(c.server.opts.Topics, &spec)
@@ -195,7 +195,7 @@ func (c *connection) spec(w topicWish) (topic.Spec, error) {
 }
 
 // mayCreate returns the error that create would return, as far as that is known in advance.
-func (c *connection) mayCreate(w topicWish) error {
+func (c *connection) mayCreate(w topicRequest) error {
 	spec, err := c.spec(w)
 	if err != nil {
 		return err
@@ -217,7 +217,7 @@ func (c *connection) mayCreate(w topicWish) error {
 }
 
 // create creates a topic that retains its records after they are read. It waits for the disk.
-func (c *connection) create(ctx context.Context, w topicWish) (*topic.Topic, error) {
+func (c *connection) create(ctx context.Context, w topicRequest) (*topic.Topic, error) {
 	spec, err := c.spec(w)
 	if err != nil {
 		return nil, err
@@ -239,7 +239,7 @@ func (c *connection) create(ctx context.Context, w topicWish) (*topic.Topic, err
 func (c *connection) allowAdoption(t *topic.Topic) error {
 	p := c.principal()
 	if err := p.Allow(p.RightsToAdopt(t), access.Topic(t)); err != nil {
-		return &wishError{codeTopicAuthorizationFailed,
+		return &unfulfilledError{codeTopicAuthorizationFailed,
 			"the topic was created by an MQTT publish, and the user lacks a permission needed to adopt it; see the broker's log"}
 	}
 	return nil

@@ -64,7 +64,7 @@ func (c *call) deleteTopics() {
 				refusal, err = c.server.opts.Topics.DeleteAsTopic(c.conn.ctx, topics[i])
 			}
 			if refusal != "" {
-				err = &wishError{codePolicyViolation, refusal}
+				err = &unfulfilledError{codePolicyViolation, refusal}
 			}
 			if err != nil {
 				out := &resp.Topics[i]
@@ -81,9 +81,9 @@ func (c *call) deleteTopics() {
 func (c *call) toDelete(rt *kmsg.DeleteTopicsRequestTopic, n int) (t *topic.Topic, err error) {
 	switch {
 	case n > 1:
-		return nil, &wishError{codeInvalidRequest, "the request has the topic more than once"}
+		return nil, &unfulfilledError{codeInvalidRequest, "the request has the topic more than once"}
 	case rt.Topic != nil && rt.TopicID != [16]byte{}:
-		return nil, &wishError{codeInvalidRequest, "specify a topic by name or by ID, not both"}
+		return nil, &unfulfilledError{codeInvalidRequest, "specify a topic by name or by ID, not both"}
 	case rt.Topic != nil:
 		t, err = c.conn.find(access.Delete, *rt.Topic)
 		if _, illegal := errors.AsType[*topic.NameError](err); illegal {

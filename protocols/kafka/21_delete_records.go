@@ -44,7 +44,7 @@ func (c *connection) trim(name string, p int32, offset int64) (start int64, err 
 		return -1, err
 	}
 	if t.IsQueue() {
-		return -1, &wishError{codePolicyViolation, "topic '" + name + "' is an AMQP queue; its messages stay until they are settled"}
+		return -1, &unfulfilledError{codePolicyViolation, "topic '" + name + "' is an AMQP queue; its messages stay until they are settled"}
 	}
 	sh, err := partition(t, p)
 	if err != nil {
@@ -55,21 +55,21 @@ func (c *connection) trim(name string, p int32, offset int64) (start int64, err 
 	case err != nil:
 		return -1, err
 	case t.Compacts() && !t.Deletes():
-		return -1, &wishError{codePolicyViolation, "the topic's cleanup.policy does not include delete"}
+		return -1, &unfulfilledError{codePolicyViolation, "the topic's cleanup.policy does not include delete"}
 	case offset == upToHighWatermark:
 		offset = next
 	case offset < 0 || offset > next:
-		return -1, &wishError{codeOffsetOutOfRange, "the partition has no such offset"}
+		return -1, &unfulfilledError{codeOffsetOutOfRange, "the partition has no such offset"}
 	}
 	if needed, err := c.server.opts.Topics.FirstNeeded(c.ctx, t); err != nil {
 		return -1, err
 	} else if offset > max(needed[p], first) {
-		return -1, &wishError{codePolicyViolation, "AMQP workers, or the group that has replaced a queue, have not handled these records"}
+		return -1, &unfulfilledError{codePolicyViolation, "AMQP workers, or the group that has replaced a queue, have not handled these records"}
 	}
 	if waiting, refusal, err := c.server.opts.Topics.FirstUndelivered(t); err != nil {
 		return -1, err
 	} else if offset > max(waiting[p], first) {
-		return -1, &wishError{codePolicyViolation, refusal}
+		return -1, &unfulfilledError{codePolicyViolation, refusal}
 	}
 	if err := c.server.opts.Topics.Truncate(c.ctx, t, sh, offset); err != nil {
 		return -1, err

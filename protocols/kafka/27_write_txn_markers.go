@@ -35,7 +35,7 @@ func (c *call) writeTxnMarkers() {
 
 func (c *call) abortIn(m *kmsg.WriteTxnMarkersRequestMarker, name string, part int32) error {
 	if m.Committed {
-		return &wishError{codeInvalidRequest, "only its producer can commit a transaction"}
+		return &unfulfilledError{codeInvalidRequest, "only its producer can commit a transaction"}
 	}
 	return c.withCoordinator(func(ctx context.Context, transactions *transaction.Coordinator) error {
 		if err := c.server.catchUp(ctx); err != nil {

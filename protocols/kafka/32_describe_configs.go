@@ -151,7 +151,7 @@ func (c *call) configsOf(rr *kmsg.DescribeConfigsRequestResource, nodes *replica
 	case rr.ResourceType == resourceBroker:
 		return nil, c.server.otherBroker(rr.ResourceName)
 	}
-	return nil, &wishError{codeInvalidRequest, fmt.Sprintf("resource type %d has no configuration; use topic (2), broker (4) or group (32)", rr.ResourceType)}
+	return nil, &unfulfilledError{codeInvalidRequest, fmt.Sprintf("resource type %d has no configuration; use topic (2), broker (4) or group (32)", rr.ResourceType)}
 }
 
 func (cf *config) source() kmsg.ConfigSource {

@@ -21,7 +21,7 @@ func (c *call) describeLogDirs() {
 	c.conn.work.Go(func() {
 		if c.startSearch() {
 			dir := kmsg.NewDescribeLogDirsResponseDir()
-			dir.Dir, dir.TotalBytes, dir.UsableBytes = c.server.opts.Dir, -1, c.server.opts.Store.Room().Free
+			dir.Dir, dir.TotalBytes, dir.UsableBytes = c.server.opts.Dir, -1, c.server.opts.Store.FreeSpace().Free
 			dir.ErrorCode = code(c.addSizes(&dir, req.Topics))
 			resp.Dirs = append(resp.Dirs, dir)
 			<-c.server.searching

@@ -32,7 +32,7 @@ func (c *call) createPartitions() {
 		c.server.inParallel(len(asked), func(i int) {
 			rt, out, err := asked[i], &resp.Topics[i], behind
 			if count[rt.Topic] > 1 {
-				err = &wishError{codeInvalidRequest, "the request has the topic more than once"}
+				err = &unfulfilledError{codeInvalidRequest, "the request has the topic more than once"}
 			} else if err == nil {
 				err = c.grow(rt, brokers, req.ValidateOnly)
 			}
@@ -53,7 +53,7 @@ func (c *call) grow(rt *kmsg.CreatePartitionsRequestTopic, brokers []int32, vali
 	}
 	added := partitions - len(t.Shards)
 	if rt.Assignment != nil && len(rt.Assignment) != added {
-		return &wishError{codeInvalidReplicaAssignment, fmt.Sprintf("%d partitions are added, but %d are assigned", added, len(rt.Assignment))}
+		return &unfulfilledError{codeInvalidReplicaAssignment, fmt.Sprintf("%d partitions are added, but %d are assigned", added, len(rt.Assignment))}
 	}
 	for i, a := range rt.Assignment {
 		if err := checkReplicas(int32(len(t.Shards)+i), a.Replicas, brokers); err != nil {

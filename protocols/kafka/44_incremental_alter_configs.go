@@ -49,7 +49,7 @@ func (c *call) alterAll(resources []kmsg.IncrementalAlterConfigsRequestResource,
 	c.server.inParallel(len(asked), func(i int) {
 		rr, out, err := asked[i], &results[i], behind
 		if count[resource{rr.ResourceType, rr.ResourceName}] > 1 {
-			err = &wishError{codeInvalidRequest, "the request has the resource more than once"}
+			err = &unfulfilledError{codeInvalidRequest, "the request has the resource more than once"}
 		} else if err == nil {
 			err = c.alter(rr, how)
 		}
@@ -70,7 +70,7 @@ func (c *call) alter(rr *kmsg.IncrementalAlterConfigsRequestResource, how altera
 	case rr.ResourceType == resourceBroker:
 		return c.alterBroker(rr.ResourceName, changes, how)
 	}
-	return &wishError{codeInvalidRequest, fmt.Sprintf("resources of type %d have no settings that can be changed", rr.ResourceType)}
+	return &unfulfilledError{codeInvalidRequest, fmt.Sprintf("resources of type %d have no settings that can be changed", rr.ResourceType)}
 }
 
 func (c *connection) alterTopic(name string, changes []topic.Change, how alteration) error {
@@ -111,13 +111,13 @@ func changesOf(configs []kmsg.IncrementalAlterConfigsRequestResourceConfig) (cha
 		change := topic.Change{Op: topic.Operation(rc.Op), Name: rc.Name}
 		switch {
 		case seen[rc.Name]:
-			return nil, &wishError{codeInvalidRequest, fmt.Sprintf("the request changes %.100s more than once", rc.Name)}
+			return nil, &unfulfilledError{codeInvalidRequest, fmt.Sprintf("the request changes %.100s more than once", rc.Name)}
 		case change.Op < topic.Set || change.Op > topic.Subtract:
-			return nil, &wishError{codeInvalidRequest, fmt.Sprintf("unknown operation %d; use set (0), delete (1), append (2) or subtract (3)", rc.Op)}
+			return nil, &unfulfilledError{codeInvalidRequest, fmt.Sprintf("unknown operation %d; use set (0), delete (1), append (2) or subtract (3)", rc.Op)}
 		case rc.Value != nil:
 			change.Value = *rc.Value
 		case change.Op != topic.Reset:
-			return nil, &wishError{codeInvalidRequest, fmt.Sprintf("configuration %.100s has a null value", rc.Name)}
+			return nil, &unfulfilledError{codeInvalidRequest, fmt.Sprintf("configuration %.100s has a null value", rc.Name)}
 		}
 		seen[rc.Name] = true
 		changes = append(changes, change)

@@ -19,11 +19,11 @@ import (
 type reassignment = kmsg.AlterPartitionAssignmentsRequestTopicPartition
 
 var (
-	errNoReassignment = &wishError{codeNoReassignmentInProgress, "no reassignment is in progress"}
-	errFactorFixed    = &wishError{codeInvalidReplicationFactor, "the request does not allow a change of the replication factor"}
-	errNothingToMove  = &wishError{codeInvalidReplicaAssignment,
+	errNoReassignment = &unfulfilledError{codeNoReassignmentInProgress, "no reassignment is in progress"}
+	errFactorFixed    = &unfulfilledError{codeInvalidReplicationFactor, "the request does not allow a change of the replication factor"}
+	errNothingToMove  = &unfulfilledError{codeInvalidReplicaAssignment,
 		"replicas cannot be moved, because every broker stores every partition; only their number can change"}
-	errPartialFactor = &wishError{codeInvalidReplicaAssignment,
+	errPartialFactor = &unfulfilledError{codeInvalidReplicaAssignment,
 		"to change the replication factor, list each partition of the topic once, with the same number of valid replicas"}
 )
 

@@ -55,13 +55,13 @@ func checkQuotaFilter(components []kmsg.DescribeClientQuotasRequestComponent) er
 	for _, f := range components {
 		switch kind := f.EntityType; {
 		case kind != entityUser && kind != entityClient && kind != entityIP:
-			return &wishError{codeUnsupportedVersion, fmt.Sprintf("there is no entity type %.100q", kind)}
+			return &unfulfilledError{codeUnsupportedVersion, fmt.Sprintf("there is no entity type %.100q", kind)}
 		case seen[kind]:
-			return &wishError{codeInvalidRequest, "the filter has the entity type " + kind + " more than once"}
+			return &unfulfilledError{codeInvalidRequest, "the filter has the entity type " + kind + " more than once"}
 		case f.MatchType < kmsg.QuotasMatchTypeExact || f.MatchType > kmsg.QuotasMatchTypeAny:
-			return &wishError{codeInvalidRequest, fmt.Sprintf("there is no match type %d", f.MatchType)}
+			return &unfulfilledError{codeInvalidRequest, fmt.Sprintf("there is no match type %d", f.MatchType)}
 		case (f.MatchType == kmsg.QuotasMatchTypeExact) != (f.Match != nil):
-			return &wishError{codeInvalidRequest, "an exact match needs a name, and the other match types take none"}
+			return &unfulfilledError{codeInvalidRequest, "an exact match needs a name, and the other match types take none"}
 		}
 		seen[f.EntityType] = true
 	}

@@ -36,7 +36,7 @@ func (c *call) alterClientQuotas() {
 	resp := req.ResponseKind().(*kmsg.AlterClientQuotasResponse)
 	table, refused := c.server.opts.Quotas, operator(c)
 	if refused == nil && table == nil {
-		refused = &wishError{codeUnsupportedVersion, "this broker has no quotas"}
+		refused = &unfulfilledError{codeUnsupportedVersion, "this broker has no quotas"}
 	}
 	c.conn.work.Go(func() {
 		for _, entry := range req.Entries {
@@ -63,7 +63,7 @@ func quotaChanges(entry kmsg.AlterClientQuotasRequestEntry) (e quota.Entity, cha
 		n := names[part.Type]
 		if n == nil || n.Match != quota.Absent {
 			what := fmt.Sprintf("an entity must have a user, a client-id or one of each; %.100q is not allowed", part.Type)
-			return e, nil, &wishError{codeInvalidRequest, what}
+			return e, nil, &unfulfilledError{codeInvalidRequest, what}
 		}
 		*n = quotaName(part.Name)
 	}
@@ -71,7 +71,7 @@ func quotaChanges(entry kmsg.AlterClientQuotasRequestEntry) (e quota.Entity, cha
 		kind := slices.Index(quota.Names[:], op.Key)
 		if kind < 0 {
 			what := fmt.Sprintf("unknown quota %.100q; supported: %s", op.Key, strings.Join(quota.Names[:], ", "))
-			return e, nil, &wishError{codeInvalidRequest, what}
+			return e, nil, &unfulfilledError{codeInvalidRequest, what}
 		}
 		changes = append(changes, quota.Change{Kind: quota.Kind(kind), Rate: op.Value, Remove: op.Remove})
 	}

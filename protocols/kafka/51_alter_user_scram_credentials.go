@@ -57,11 +57,11 @@ func (c *call) alterSCRAM() {
 func (ch *credentialChange) add(m access.Mechanism, up *kmsg.AlterUserSCRAMCredentialsRequestUpsertion) error {
 	switch _, twice := ch.verifiers[m]; {
 	case m == "":
-		return &wishError{codeUnsupportedSASLMechanism, "the mechanism is neither SCRAM-SHA-256 nor SCRAM-SHA-512"}
+		return &unfulfilledError{codeUnsupportedSASLMechanism, "the mechanism is neither SCRAM-SHA-256 nor SCRAM-SHA-512"}
 	case twice:
-		return &wishError{codeDuplicateResource, "the request changes a credential more than once"}
+		return &unfulfilledError{codeDuplicateResource, "the request changes a credential more than once"}
 	case up != nil && len(up.SaltedPassword) != m.Hash()().Size():
-		return &wishError{codeUnacceptableCredential, "the salted password does not have the length of the mechanism's hash"}
+		return &unfulfilledError{codeUnacceptableCredential, "the salted password does not have the length of the mechanism's hash"}
 	case ch.verifiers == nil:
 		ch.verifiers = map[access.Mechanism]*access.Verifier{}
 	}

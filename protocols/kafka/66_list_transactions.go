@@ -60,11 +60,11 @@ func (c *call) transactionFilter(req *kmsg.ListTransactionsRequest, resp *kmsg.L
 	}
 	var pattern *regexp.Regexp
 	if p := text(req.TransactionalIDPattern); len(p) > patternMax {
-		return nil, &wishError{codeInvalidRegularExpression, "the pattern is too long"}
+		return nil, &unfulfilledError{codeInvalidRegularExpression, "the pattern is too long"}
 	} else if p != "" {
 		var err error
 		if pattern, err = access.CompileFilter("^(?:" + p + ")$"); err != nil {
-			return nil, &wishError{codeInvalidRegularExpression, err.Error()}
+			return nil, &unfulfilledError{codeInvalidRegularExpression, err.Error()}
 		}
 	}
 	slices.Sort(req.ProducerIDFilters)

@@ -58,7 +58,7 @@ func (c *call) configResources(kind kmsg.ConfigResourceType) (names []string, er
 		names = slices.DeleteFunc(names, func(name string) bool { return !c.conn.principal().May(access.Describe, access.Group(name)) })
 	case resourceBrokerLogger, resourceClientMetrics:
 	default:
-		err = &wishError{codeUnsupportedVersion, "Kafka has no such type of resource"}
+		err = &unfulfilledError{codeUnsupportedVersion, "Kafka has no such type of resource"}
 	}
 	return names, err
 }

@@ -81,7 +81,7 @@ func (f *shareFetch) begin() (err error) {
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
 			if req.ShareSessionEpoch == openingEpoch && len(p.AcknowledgementBatches) > 0 {
-				return &wishError{codeInvalidRequest, "the request that opens a share session cannot acknowledge"}
+				return &unfulfilledError{codeInvalidRequest, "the request that opens a share session cannot acknowledge"}
 			}
 			wanted[fetchKey{id: t.TopicID, partition: p.Partition}] = true
 		}
@@ -278,7 +278,7 @@ func (f *shareFetch) redirect(to *layout) {
 	f.successors = to
 	for id, parts := range f.parts {
 		for part := range parts {
-			f.fail(id, part, &wishError{codeNotLeaderOrFollower, errDrain.Error()})
+			f.fail(id, part, &unfulfilledError{codeNotLeaderOrFollower, errDrain.Error()})
 			leader := &f.result(id, part).CurrentLeader
 			leader.LeaderID, leader.LeaderEpoch = to.leader(id, part), to.epoch
 		}

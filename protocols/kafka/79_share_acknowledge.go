@@ -74,10 +74,10 @@ func (c *call) acknowledge(s *shareSession, parts []queue.PartitionAcknowledgeme
 			_, err = partition(t, p.Partition)
 		}
 		if err == nil && seen.repeats(fetchKey{id: p.Topic, partition: p.Partition}) {
-			err = &wishError{codeInvalidRequest, "a request can acknowledge in a partition only once"}
+			err = &unfulfilledError{codeInvalidRequest, "a request can acknowledge in a partition only once"}
 		}
 		if err == nil && terms.NoRenewal && slices.ContainsFunc(p.Ranges, renews) {
-			err = &wishError{codeInvalidRecordState, "the group's share.renew.acknowledge.enable is false"}
+			err = &unfulfilledError{codeInvalidRecordState, "the group's share.renew.acknowledge.enable is false"}
 		}
 		p.Err = cmp.Or(err, p.Err)
 	}
@@ -100,15 +100,15 @@ func acknowledgedRanges(batches []ackBatch, mayRenew bool) ([]queue.Acknowledgem
 	for i, b := range batches {
 		types := int64(len(b.AcknowledgeTypes))
 		if b.FirstOffset < 0 || b.LastOffset < b.FirstOffset || i > 0 && b.FirstOffset <= batches[i-1].LastOffset {
-			return nil, &wishError{codeInvalidRequest, "acknowledgement ranges must be in ascending order, and must not overlap"}
+			return nil, &unfulfilledError{codeInvalidRequest, "acknowledgement ranges must be in ascending order, and must not overlap"}
 		}
 		if types != 1 && types-1 != b.LastOffset-b.FirstOffset {
-			return nil, &wishError{codeInvalidRequest, "a range of acknowledgements must have one type, or one for each offset"}
+			return nil, &unfulfilledError{codeInvalidRequest, "a range of acknowledgements must have one type, or one for each offset"}
 		}
 		acks[i] = queue.Acknowledgement{First: b.FirstOffset, Last: b.LastOffset, Verdicts: make([]queue.Verdict, types)}
 		for j, kind := range b.AcknowledgeTypes {
 			if kind < 0 || int(kind) >= len(verdicts) || verdicts[kind] == queue.Renew && !mayRenew {
-				return nil, &wishError{codeInvalidRequest, "the type of an acknowledgement must be 0 to 3, or 4 in a request that renews"}
+				return nil, &unfulfilledError{codeInvalidRequest, "the type of an acknowledgement must be 0 to 3, or 4 in a request that renews"}
 			}
 			acks[i].Verdicts[j] = verdicts[kind]
 		}

@@ -35,7 +35,7 @@ var (
 // ignore.
 func administrator(c *call) error {
 	if c.conn.isOpenBroker() {
-		return &wishError{codeSecurityDisabled, "log in as a user with the tag " + access.TagAdministrator}
+		return &unfulfilledError{codeSecurityDisabled, "log in as a user with the tag " + access.TagAdministrator}
 	}
 	return c.conn.principal().AllowTag(access.TagAdministrator)
 }
@@ -121,7 +121,7 @@ func ParseACL(vhost string, in *kmsg.CreateACLsRequestCreation) (access.ACL, err
 	default:
 		return a, a.Check()
 	}
-	return a, &wishError{codeInvalidRequest, wrong}
+	return a, &unfulfilledError{codeInvalidRequest, wrong}
 }
 
 // aclFilter returns the predicate for the ACLs that a filter selects (KIP-290).
@@ -130,7 +130,7 @@ func (c *call) aclFilter(f kmsg.DeleteACLsRequestFilter) (func(access.ACL) bool,
 		f.ResourcePatternType = kmsg.ACLResourcePatternTypeLiteral
 	}
 	if f.ResourceType == 0 || f.ResourcePatternType == 0 || f.Operation == 0 || f.PermissionType == 0 {
-		return nil, &wishError{codeInvalidRequest, "the filter has an unknown resource type, pattern, operation or permission"}
+		return nil, &unfulfilledError{codeInvalidRequest, "the filter has an unknown resource type, pattern, operation or permission"}
 	}
 	principal, isUser := principalName(text(f.Principal))
 	host, _ := hostName(text(f.Host))

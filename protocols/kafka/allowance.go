@@ -7,10 +7,10 @@ type allowance struct {
 	mu      sync.Mutex
 	size    int64
 	left    int64
-	waiting []allowanceWish
+	waiting []allowanceRequested
 }
 
-type allowanceWish struct {
+type allowanceRequested struct {
 	n     int64
 	ready chan struct{}
 }
@@ -27,7 +27,7 @@ func (a *allowance) take(n int64, done <-chan struct{}) (int64, bool) {
 		a.mu.Unlock()
 		return n, true
 	}
-	w := allowanceWish{n, make(chan struct{})}
+	w := allowanceRequested{n, make(chan struct{})}
 	a.waiting = append(a.waiting, w)
 	a.mu.Unlock()
 	select {

@@ -158,8 +158,8 @@ func (b *broker) stop() {
 		b.t.Errorf("drain: %v", err)
 	}
 	b.serving.Wait()
-	if m := b.server.memory; m != nil && m.Figures().Used != [budget.Kinds]int64{} {
-		b.t.Errorf("memory in use after the end: %v", m.Figures().Used)
+	if m := b.server.memory; m != nil && m.Stats().Used != [budget.Kinds]int64{} {
+		b.t.Errorf("memory in use after the end: %v", m.Stats().Used)
 	}
 }
 

@@ -121,7 +121,7 @@ func (c *call) alterBroker(broker string, changes []topic.Change, how alteration
 		}
 	}
 	if slices.ContainsFunc(changes, func(ch topic.Change) bool { return !slices.Contains(names, ch.Name) }) {
-		return &wishError{codeInvalidRequest, "the only broker settings that can be changed at runtime are " + strings.Join(names, ", ")}
+		return &unfulfilledError{codeInvalidRequest, "the only broker settings that can be changed at runtime are " + strings.Join(names, ", ")}
 	}
 	if how.validateOnly || len(txn.Do) == 0 {
 		return nil
@@ -137,23 +137,23 @@ func checkDynamic(store *logstore.Store, d dynamicSetting, change topic.Change) 
 	case d.Name == backoffName:
 		millis, err := strconv.Atoi(value)
 		if err != nil || millis < backoffMin || millis > backoffMax || change.Op != topic.Set {
-			return "", &wishError{codeInvalidConfig, fmt.Sprintf("%s can be set to a number from %d to %d", backoffName, backoffMin, backoffMax)}
+			return "", &unfulfilledError{codeInvalidConfig, fmt.Sprintf("%s can be set to a number from %d to %d", backoffName, backoffMin, backoffMax)}
 		}
 		return strconv.Itoa(millis), nil
 	case change.Op != topic.Set:
-		return "", &wishError{codeInvalidConfig, d.Name + " is not a list"}
+		return "", &unfulfilledError{codeInvalidConfig, d.Name + " is not a list"}
 	case !store.AllHaveRevision(revision.ShareDeadLetters):
-		return "", &wishError{codeInvalidConfig, d.Name + " can be set once " + upgrade.Obstacle(store, revision.ShareDeadLetters)}
+		return "", &unfulfilledError{codeInvalidConfig, d.Name + " can be set once " + upgrade.Blocker(store, revision.ShareDeadLetters)}
 	case d.kind == kmsg.ConfigTypeBoolean:
 		if value = strings.ToLower(value); value != "true" && value != "false" {
-			return "", &wishError{codeInvalidRequest, d.Name + " must be true or false"}
+			return "", &unfulfilledError{codeInvalidRequest, d.Name + " must be true or false"}
 		}
 	}
 	return value, nil
 }
 
 func (s *Server) otherBroker(name string) error {
-	return &wishError{codeInvalidRequest, fmt.Sprintf("this broker is %d, not %.100q; send the request to that broker", s.opts.NodeID, name)}
+	return &unfulfilledError{codeInvalidRequest, fmt.Sprintf("this broker is %d, not %.100q; send the request to that broker", s.opts.NodeID, name)}
 }
 
 // StoredSettings returns the broker settings that clients have changed, by name.

@@ -117,7 +117,7 @@ func TestWaitingConsumerIsWokenByARecord(t *testing.T) {
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	writing.Go(func() {
-		seed.Await(t, "the consumer waits", func() bool { return b.server.Figures().FetchesWaited > 0 })
+		seed.Await(t, "the consumer waits", func() bool { return b.server.Stats().FetchesWaited > 0 })
 		dialRaw(t, b.addr).mustProduce(tp, "now")
 	})
 	if got := consume(t, r, 1); string(got[0].Value) != "now" {

@@ -85,7 +85,7 @@ var errorCodes = []errorCode{
 	onType[*publish.TransactionError](codePolicyViolation),
 	onType[*publish.RecordError](codeInvalidRecord),
 	onType[*publish.SchemaError](codeInvalidRecord),
-	onType[*topic.MisfitError](codeInvalidRecord),
+	onType[*topic.ViolationError](codeInvalidRecord),
 	onType[*publish.TimestampError](codeInvalidTimestamp),
 	onType[*queue.LockedError](codeTopicAuthorizationFailed),
 	onType[*queue.InequivalentError](codeInvalidRequest),
@@ -174,7 +174,7 @@ func code(err error) int16 {
 	if e, ok := errors.AsType[*batchError](err); ok {
 		return e.code
 	}
-	if e, ok := errors.AsType[*wishError](err); ok {
+	if e, ok := errors.AsType[*unfulfilledError](err); ok {
 		return e.code
 	}
 	if e, ok := errors.AsType[*access.RefusedError](err); ok {

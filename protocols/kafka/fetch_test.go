@@ -141,10 +141,10 @@ func TestFetchOfDeletedOffsetsMovesOnAndDoesNotSpin(t *testing.T) {
 				t.Fatalf("offset %d: % x, %v", offset, p.RecordBatches, err)
 			}
 		}
-		waited := b.server.Figures().FetchesWaited
+		waited := b.server.Stats().FetchesWaited
 		req := ask()
 		corr := r.send(req)
-		seed.Await(t, "the fetch waits", func() bool { return b.server.Figures().FetchesWaited == waited+1 })
+		seed.Await(t, "the fetch waits", func() bool { return b.server.Stats().FetchesWaited == waited+1 })
 		base := w.mustProduce(tp, "new")
 		p := r.receive(req, corr).(*kmsg.FetchResponse).Topics[0].Partitions[0]
 		if rs := recordsOf(t, p.RecordBatches); len(rs) != 1 || rs[0].offset != base {

@@ -40,24 +40,24 @@ func (c *call) findGroupless(results []fetchResult) {
 		return
 	}
 	groups := c.server.opts.Groups
-	var lasting []*topic.Topic
+	var permanent []*topic.Topic
 	reading := map[topic.ID]time.Duration{}
 	for _, t := range groups.WithoutMember(conn.namespace, clientID, due) {
 		m := conn.queues[t.ID]
 		m.isMember, m.due = false, now.Add(grouplessAfter)
 		if now.After(m.since) {
-			lasting, reading[t.ID], m.due = append(lasting, t), now.Sub(m.since), now.Add(grouplessEvery)
+			permanent, reading[t.ID], m.due = append(permanent, t), now.Sub(m.since), now.Add(grouplessEvery)
 		}
 		conn.queues[t.ID] = m
 	}
-	if len(lasting) == 0 {
+	if len(permanent) == 0 {
 		return
 	}
 	c.whenCaughtUp(func(err error) {
 		if err != nil {
 			return // the group may be stored on the other nodes, so do not report it
 		}
-		for _, t := range groups.WithoutMember(conn.namespace, clientID, lasting) {
+		for _, t := range groups.WithoutMember(conn.namespace, clientID, permanent) {
 			groups.NoteGroupless(t, cmp.Or(clientID, conn.host()), reading[t.ID])
 		}
 	})

@@ -67,7 +67,7 @@ func TestBytesThatAreNoRequestEndTheirConnection(t *testing.T) {
 	if resp := other.ask(exampleRequest(b, 3, 12)).(*kmsg.MetadataResponse); len(resp.Topics) == 0 {
 		t.Error("another connection suffers")
 	}
-	seed.Await(t, "each is counted", func() bool { return b.server.Figures().RequestErrors == int64(len(cases)) })
+	seed.Await(t, "each is counted", func() bool { return b.server.Stats().RequestErrors == int64(len(cases)) })
 }
 
 // librdkafka ends AlterUserScramCredentials (51) with a spare byte, which Kafka ignores.
@@ -178,12 +178,12 @@ func TestClientThatDoesNotReadIsBounded(t *testing.T) {
 			}
 		}
 		w.mustProduce(tp, "others go on")
-		if n := b.server.Figures().Connections; n != 2 {
+		if n := b.server.Stats().Connections; n != 2 {
 			t.Errorf("%d connections are there before the time is over", n)
 		}
 		time.Sleep(stall)
 		synctest.Wait()
-		if n := b.server.Figures().Connections; n != 1 {
+		if n := b.server.Stats().Connections; n != 1 {
 			t.Errorf("%d connections are there, one should be cut off", n)
 		}
 	})
@@ -222,7 +222,7 @@ func TestLongFetchDoesNotHoldUpAnotherConnection(t *testing.T) {
 	req := fetchRequest(12, tp, 0)
 	req.MaxWaitMillis = 1 << 30
 	corr := slow.send(req)
-	seed.Await(t, "the fetch waits", func() bool { return b.server.Figures().FetchesWaited == 1 })
+	seed.Await(t, "the fetch waits", func() bool { return b.server.Stats().FetchesWaited == 1 })
 	other := b.dial()
 	other.ask(exampleRequest(b, 3, 9))
 	other.mustProduce(tp, "woken")
@@ -265,7 +265,7 @@ func TestDrainAnswersWhatWasAsked(t *testing.T) {
 	produce, wait := produceRequest(9, tp, 0, -1, batchOf(t, nil, "v")), fetchRequest(12, b.topic("empty", nil), 0)
 	wait.MaxWaitMillis = 1 << 30
 	first, second := r.send(produce), r.send(wait)
-	seed.Await(t, "the fetch waits", func() bool { return b.server.Figures().FetchesWaited == 1 })
+	seed.Await(t, "the fetch waits", func() bool { return b.server.Stats().FetchesWaited == 1 })
 	idle := b.dial()
 	b.stop()
 	if p := r.receive(produce, first).(*kmsg.ProduceResponse).Topics[0].Partitions[0]; p.ErrorCode != 0 {
@@ -309,13 +309,13 @@ func TestDrainEndsInTime(t *testing.T) {
 	r := b.dial()
 	r.mustProduce(tp, string(make([]byte, 10<<20)))
 	r.send(fetchRequest(12, tp, 0)) // more than the socket takes, and nobody reads
-	seed.Await(t, "the answer is on its way", func() bool { return b.server.Figures().FetchedBytes > 0 })
+	seed.Await(t, "the answer is on its way", func() bool { return b.server.Stats().FetchedBytes > 0 })
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	if err := b.server.Drain(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("%v", err)
 	}
-	if n := b.server.Figures().Connections; n != 0 {
+	if n := b.server.Stats().Connections; n != 0 {
 		t.Errorf("%d connections are left", n)
 	}
 }

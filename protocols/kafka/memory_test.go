@@ -27,9 +27,9 @@ func (b *broker) exhaust(k budget.Kind) (release func()) {
 }
 
 // memory returns the budget's figures once the bubble is at rest.
-func (b *broker) memory() budget.Figures {
+func (b *broker) memory() budget.Stats {
 	synctest.Wait()
-	return b.server.memory.Figures()
+	return b.server.memory.Stats()
 }
 
 // backlog makes a topic with 4 MB in 20 batches, and returns their values and a fetch for them all.

@@ -30,12 +30,12 @@ func TestCreatePartitionsInAllVersions(t *testing.T) {
 		r.mustProduce(tp, "before")
 		self := []int32{r.metadataOf(tp.Name)[0].Leader}
 		for _, step := range []struct {
-			wish         kmsg.CreatePartitionsRequestTopic
+			requested    kmsg.CreatePartitionsRequestTopic
 			validateOnly bool
 			has          int
 		}{{growth(tp.Name, 9), true, 1}, {growth(tp.Name, 3), false, 3}, {growth(tp.Name, 5, self, self), false, 5}} {
 			req := &kmsg.CreatePartitionsRequest{Version: version, ValidateOnly: step.validateOnly}
-			req.Topics = append(req.Topics, step.wish)
+			req.Topics = append(req.Topics, step.requested)
 			out := r.ask(req).(*kmsg.CreatePartitionsResponse).Topics[0]
 			if has := len(r.metadataOf(tp.Name)); out.ErrorCode != codeNone || out.Topic != tp.Name || has != step.has {
 				t.Fatalf("v%d, %+v: error %d, and %d partitions", version, step, out.ErrorCode, has)

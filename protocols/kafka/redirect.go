@@ -46,7 +46,7 @@ func (c *connection) successors() *layout {
 	return l
 }
 
-var errCutOff = &wishError{codeNotLeaderOrFollower, "this broker is cut off from the others"}
+var errCutOff = &unfulfilledError{codeNotLeaderOrFollower, "this broker is cut off from the others"}
 
 // takenOverBy returns the brokers that continue while this node is partitioned from them.
 func (s *Server) takenOverBy() []int32 {

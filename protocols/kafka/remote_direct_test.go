@@ -16,7 +16,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-func TestAPackIsReadLikeAnObjectAndItsStubCannotBeProduced(t *testing.T) {
+func TestAPackIsReadLikeAnObjectAndItsRemoteRefCannotBeProduced(t *testing.T) {
 	t.Parallel()
 	faulty := buckettest.NewFaulty(buckettest.NewMemory())
 	b := &broker{t: t, bucket: faulty, cache: 1}
@@ -29,7 +29,7 @@ func TestAPackIsReadLikeAnObjectAndItsStubCannotBeProduced(t *testing.T) {
 	r, value := b.dial(), strings.Repeat("x", 5000)
 	r.mustProduce(direct, value)
 	chunk, err := store.Read(direct.Shards[0], 0, 1, &logstore.Buffer{HeadersOnly: true})
-	if err != nil || len(chunk.Batches) != 1 || !chunk.Batches[0].IsStub() {
+	if err != nil || len(chunk.Batches) != 1 || !chunk.Batches[0].IsRemoteRef() {
 		t.Fatalf("the log has no stub: %v", err)
 	}
 	if p := r.produce(direct, 0, chunk.Batches[0].Bytes()); p.ErrorCode != codeUnsupportedCompressionType {

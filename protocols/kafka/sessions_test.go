@@ -115,7 +115,7 @@ func TestFetchSession(t *testing.T) {
 				t.Errorf("the old session is still there: error %d", resp.ErrorCode)
 			}
 			last := r.ask(sessionRequest(version, tp, again.SessionID, -1, 3)).(*kmsg.FetchResponse)
-			if last.SessionID != 0 || !slices.Equal(reported(last), []int32{3}) || b.server.Figures().FetchSessions != 0 {
+			if last.SessionID != 0 || !slices.Equal(reported(last), []int32{3}) || b.server.Stats().FetchSessions != 0 {
 				t.Errorf("the end of a session: %+v", last)
 			}
 		})
@@ -160,11 +160,11 @@ func TestFetchSessionsMakeRoom(t *testing.T) {
 		t.Errorf("the second, which is in use, is gone: error %d", code)
 	}
 	two.conn.Close()
-	seed.Await(t, "the connection is gone", func() bool { return b.server.Figures().Connections == 2 })
+	seed.Await(t, "the connection is gone", func() bool { return b.server.Stats().Connections == 2 })
 	if id := begin(one); id == 0 {
 		t.Error("the session of a connection that is gone is kept")
 	}
-	if f := b.server.Figures(); f.FetchSessions != 2 || f.FetchEvictions != 2 {
+	if f := b.server.Stats(); f.FetchSessions != 2 || f.FetchEvictions != 2 {
 		t.Errorf("%+v", f)
 	}
 }
@@ -207,7 +207,7 @@ func TestFetchSessionsHaveBoundedPartitions(t *testing.T) {
 	if resp := r.ask(sessionRequest(12, tp, id, 2, 5)).(*kmsg.FetchResponse); resp.ErrorCode != codeFetchSessionIDNotFound {
 		t.Errorf("it grows to 6: %+v", resp)
 	}
-	if f := b.server.Figures(); f.FetchSessions != 0 || b.server.sessions.parts != 0 {
+	if f := b.server.Stats(); f.FetchSessions != 0 || b.server.sessions.parts != 0 {
 		t.Errorf("%d sessions with %d partitions are left", f.FetchSessions, b.server.sessions.parts)
 	}
 }

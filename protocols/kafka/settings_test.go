@@ -23,14 +23,14 @@ func TestToolsGetTheTopicsTheyAskFor(t *testing.T) {
 		"source":      {"compression.type": "lz4", "cleanup.policy": "compact", "min.insync.replicas": "2"},
 		"mirrored":    {"segment.ms": "604800000", "min.compaction.lag.ms": "0", "cleanup.policy": "compact, delete"},
 	} {
-		wish, want := wished(name, 3, 1), map[string]string{}
+		requested, want := wished(name, 3, 1), map[string]string{}
 		for key, value := range config {
-			wish, want[key] = configured(wish, key, &value), strings.ReplaceAll(value, " ", "")
+			requested, want[key] = configured(requested, key, &value), strings.ReplaceAll(value, " ", "")
 		}
 		if name == "own" { // a real Kafka would refuse the other settings
 			want = map[string]string{"retention.ms": "-1"}
 		}
-		if out := r.ask(createRequest(7, wish)).(*kmsg.CreateTopicsResponse).Topics[0]; out.ErrorCode != codeNone {
+		if out := r.ask(createRequest(7, requested)).(*kmsg.CreateTopicsResponse).Topics[0]; out.ErrorCode != codeNone {
 			t.Fatalf("%s: %s", name, *out.ErrorMessage)
 		}
 		if n := len(r.ask(metadataRequest(12, false, name)).(*kmsg.MetadataResponse).Topics[0].Partitions); n != 3 {

@@ -198,7 +198,7 @@ func TestClientFollowsLeaders(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	produced := func(nd *node) int64 { return nd.server.Figures().ProducedBatches }
+	produced := func(nd *node) int64 { return nd.server.Stats().ProducedBatches }
 	write()
 	for _, nd := range c.nodes {
 		if produced(nd) == 0 {

@@ -524,7 +524,7 @@ func TestNoMemberGetsRecordsBeforeTheGroupsStartIsDurable(t *testing.T) {
 			s.send(s.request(1))
 			synctest.Wait()
 		}
-		if taken := b.opts.Queues.Figures().Taken; taken > 0 {
+		if taken := b.opts.Queues.Stats().Taken; taken > 0 {
 			t.Errorf("%d records were handed out", taken)
 		}
 		close(written)

@@ -77,7 +77,7 @@ func rejectedLetter(value string, offset int) string {
 func (b *broker) hasFailures(s *sharer, retrying, dead, parked int64, obstacle string) {
 	b.t.Helper()
 	f := b.opts.Queues.ShareFailures(s.topic, s.group)
-	if f.Retrying != retrying || f.DeadLettered != dead || f.Parked != parked || !strings.Contains(f.Obstacle, obstacle) {
+	if f.Retrying != retrying || f.DeadLettered != dead || f.Parked != parked || !strings.Contains(f.Blocker, obstacle) {
 		b.t.Fatalf("the group has %+v, want %d retrying, %d dead and %d parked with %q", f, retrying, dead, parked, obstacle)
 	}
 }

@@ -30,7 +30,7 @@ const (
 	memberIDMax      = 256
 )
 
-var errManyShareParts = &wishError{codeInvalidRequest, fmt.Sprintf("a share session can have at most %d partitions", sharePartsMax)}
+var errManyShareParts = &unfulfilledError{codeInvalidRequest, fmt.Sprintf("a share session can have at most %d partitions", sharePartsMax)}
 
 // onShareGroup requires a permission on the group in the request's GroupID field.
 func onShareGroup(right access.Right) need {
@@ -53,7 +53,7 @@ func onShareGroup(right access.Right) need {
 func (c *connection) allowShareGroup(right access.Right, name string) error {
 	err := c.allowGroup(right, name)
 	if err == nil && c.server.opts.Queues == nil {
-		return &wishError{codeUnsupportedVersion, "this broker does not support share groups"}
+		return &unfulfilledError{codeUnsupportedVersion, "this broker does not support share groups"}
 	}
 	return err
 }
@@ -87,7 +87,7 @@ type shareSessions struct {
 // session.
 func (c *call) shareSession(group, member string, epoch int32) (*shareSession, error) {
 	if group == "" || member == "" || len(member) > memberIDMax {
-		return nil, &wishError{codeInvalidRequest, fmt.Sprintf("the request must name a group, and a member id of at most %d bytes", memberIDMax)}
+		return nil, &unfulfilledError{codeInvalidRequest, fmt.Sprintf("the request must name a group, and a member id of at most %d bytes", memberIDMax)}
 	}
 	all, key := &c.server.shares, shareKey{c.conn.account, group, member}
 	all.mu.Lock()
@@ -97,11 +97,11 @@ func (c *call) shareSession(group, member string, epoch int32) (*shareSession, e
 	case epoch == openingEpoch:
 		return all.open(c.conn, key)
 	case s == nil:
-		return nil, &wishError{codeShareSessionNotFound, "the member has no share session at this broker"}
+		return nil, &unfulfilledError{codeShareSessionNotFound, "the member has no share session at this broker"}
 	case epoch == closingEpoch:
 		all.forget(s)
 	case epoch != s.next:
-		return nil, &wishError{codeInvalidShareSessionEpoch, fmt.Sprintf("the share session expects epoch %d, not %d", s.next, epoch)}
+		return nil, &unfulfilledError{codeInvalidShareSessionEpoch, fmt.Sprintf("the share session expects epoch %d, not %d", s.next, epoch)}
 	default:
 		s.next = s.next%math.MaxInt32 + 1
 	}
@@ -113,7 +113,7 @@ func (c *call) shareSession(group, member string, epoch int32) (*shareSession, e
 func (all *shareSessions) open(c *connection, key shareKey) (*shareSession, error) {
 	s := all.byKey[key]
 	if all.counts[c] >= shareSessionsMax && (s == nil || s.conn != c) {
-		return nil, &wishError{codeShareSessionLimitReached, fmt.Sprintf("a connection can have at most %d share sessions", shareSessionsMax)}
+		return nil, &unfulfilledError{codeShareSessionLimitReached, fmt.Sprintf("a connection can have at most %d share sessions", shareSessionsMax)}
 	}
 	if s != nil {
 		all.forget(s)
@@ -216,7 +216,7 @@ func (all *shareSessions) change(s *shareSession, wanted map[fetchKey]bool, memo
 	// The partitions need not exist, so nothing else bounds the memory of many sessions.
 	if added > removed && size > sharePartsFree {
 		if err := memory.AdmitState(sharePartBytes * (added - removed)); err != nil {
-			return nil, &wishError{codeShareSessionLimitReached, err.Error()}
+			return nil, &unfulfilledError{codeShareSessionLimitReached, err.Error()}
 		}
 	}
 	s.parts = map[topic.ID]map[int32]bool{}

@@ -6,8 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/logstore/timing"
 )
 
-// Figures holds a Server's statistics: counters since it was created, and current values.
-type Figures struct {
+// Stats holds a Server's statistics: counters since it was created, and current values.
+type Stats struct {
 	Connections      int64 // current number
 	ConnectionsTotal int64
 	Requests         int64
@@ -30,11 +30,11 @@ type stats struct {
 	confirmTimes timing.Histogram
 }
 
-// Figures returns the server's current statistics.
-func (s *Server) Figures() Figures {
+// Stats returns the server's current statistics.
+func (s *Server) Stats() Stats {
 	f := &s.stats
 	sessions, evicted := s.sessions.counts()
-	return Figures{
+	return Stats{
 		FetchSessions:    sessions,
 		FetchEvictions:   evicted,
 		Connections:      f.connections.Load(),

@@ -27,7 +27,7 @@ const readCommitted = 1
 // withCoordinator calls f, unless this server has no coordinator.
 func (c *call) withCoordinator(f func(context.Context, *transaction.Coordinator) error) error {
 	if c.server.opts.Transactions == nil {
-		return &wishError{codeUnsupportedVersion, "this broker does not support transactions"}
+		return &unfulfilledError{codeUnsupportedVersion, "this broker does not support transactions"}
 	}
 	ctx, cancel := c.commitContext()
 	defer cancel()

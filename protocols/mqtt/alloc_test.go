@@ -24,7 +24,7 @@ func TestMessagesAllocateNothing(t *testing.T) {
 			c.send(burst)
 			synctest.Wait()
 		})
-		equal(t, "delivered", b.sessions.Figures().Delivered, messages*(runs+1))
+		equal(t, "delivered", b.sessions.Stats().Delivered, messages*(runs+1))
 		if allocations > messages/5 && !raceEnabled {
 			t.Errorf("%d messages take %.0f allocations", messages, allocations)
 		}

@@ -28,7 +28,7 @@ func backlogScene(t *testing.T, limit session.Backlog, f func(t *testing.T, b *b
 // expectLoss checks the number of skipped records, and that one line was logged.
 func (b *broker) expectLoss(records int64, linePrefix string) {
 	b.t.Helper()
-	equal(b.t, "records skipped", b.sessions.Figures().Skipped, records)
+	equal(b.t, "records skipped", b.sessions.Stats().Skipped, records)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.logged) != 1 || !strings.HasPrefix(b.logged[0], linePrefix) {

@@ -45,6 +45,6 @@ func (c *connection) store(packets []session.Incoming) error {
 // its memory, because one vhost's quota must not stop the others.
 func (c *connection) mayWait(err error) bool {
 	b := c.server.opts.Memory
-	holdsUpOthers := c.in.to > budget.Small && b.IsTight(budget.Incoming) && b.Figures().Waiting > 0
+	holdsUpOthers := c.in.to > budget.Small && b.IsTight(budget.Incoming) && b.Stats().Waiting > 0
 	return c.usesQoS0 && errtype.Is[*logstore.DiskFullError](err) && !holdsUpOthers
 }

@@ -29,7 +29,7 @@ func (b *broker) limitStorage(messages int64) (end func()) {
 	var hasEnded atomic.Bool
 	b.topics.Quotas().Limits.Reader = func(_, name string) func() (int64, bool) {
 		return func() (int64, bool) {
-			return 0, name == vhostquota.Bytes.LimitName() && !hasEnded.Load() && b.sessions.Figures().Published >= messages
+			return 0, name == vhostquota.Bytes.LimitName() && !hasEnded.Load() && b.sessions.Stats().Published >= messages
 		}
 	}
 	return func() {

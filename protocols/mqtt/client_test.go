@@ -321,11 +321,11 @@ func (b *broker) publish(messages ...*wire.Publish) {
 			packets = append(packets, ack(wire.PUBREL, m.PacketID))
 		}
 	}
-	before := b.sessions.Figures().Published
+	before := b.sessions.Stats().Published
 	c := b.connect("").send(packets...)
 	synctest.Wait()
 	c.drop()
-	equal(b.t, "messages stored", b.sessions.Figures().Published-before, int64(len(messages)))
+	equal(b.t, "messages stored", b.sessions.Stats().Published-before, int64(len(messages)))
 }
 
 // series returns n messages, made of a format with their number.

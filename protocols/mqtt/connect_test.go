@@ -32,7 +32,7 @@ func TestConnectIsRefusedWithTheCodeOfItsVersion(t *testing.T) {
 		first(raw("\x10\x0d\x00\x04MQTT\x04\x03\x00\x00\x00\x01a")).expect(closed) // the reserved flag
 		first(raw("\x10\xff\xff\x7f")).expect(closed)                              // 2 MiB before the login
 		first(ping).expect(closed)
-		equal(t, "refusals", b.server.Figures().Refused, 13)
+		equal(t, "refusals", b.server.Stats().Refused, 13)
 		b.expectNoKeys()
 	})
 }

@@ -20,8 +20,8 @@ type outgoing struct {
 	aliasesMax int
 }
 
-// HasRoom implements session.Sink.
-func (c *connection) HasRoom() bool { return c.out.Room() > 0 && !c.isThrottled() }
+// HasCapacity implements session.Sink.
+func (c *connection) HasCapacity() bool { return c.out.FreeSpace() > 0 && !c.isThrottled() }
 
 // Send implements session.Sink.
 func (c *connection) Send(d session.Delivery) bool {

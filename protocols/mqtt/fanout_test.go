@@ -22,7 +22,7 @@ func TestFanOutReadsTheLogOnce(t *testing.T) {
 		for _, c := range clients {
 			expectSeries(t, c.drain(), 50)
 		}
-		equal(t, "records read", b.sessions.Figures().RecordsRead, 50)
+		equal(t, "records read", b.sessions.Stats().RecordsRead, 50)
 	})
 }
 
@@ -41,7 +41,7 @@ func TestSlowSubscriberFallsBehindAndHarmsNobody(t *testing.T) {
 		resumeSlow()
 		expectSeries(t, slow.drain(), n)
 		resumeLossy()
-		got, dropped := len(lossy.drain()), int(b.sessions.Figures().Dropped)
+		got, dropped := len(lossy.drain()), int(b.sessions.Stats().Dropped)
 		if got < 100 || dropped < 300 || got+dropped != n {
 			t.Fatalf("of %d QoS 0 messages %d came and %d were dropped", n, got, dropped)
 		}
@@ -71,7 +71,7 @@ func TestReturningDevicesDoNotEachReadTheBacklog(t *testing.T) {
 			b.connect(fmt.Sprint(i), persistent).expect(fmt.Sprintf("cmd/%d/reboot=now q1 #1", 500*i))
 			time.Sleep(3 * time.Second) // for the cache of pages
 		}
-		if read := b.sessions.Figures().RecordsRead; read > 4*backlog {
+		if read := b.sessions.Stats().RecordsRead; read > 4*backlog {
 			t.Fatalf("%d devices read %d records of a backlog of %d", devices, read, backlog)
 		}
 	})

@@ -16,9 +16,9 @@ func withMemory(s *setup) { s.options.Memory = budget.New(512 << 10) }
 
 func largeMessage(topic string) *wire.Publish { return msg(topic+"="+strings.Repeat("x", 600_000), 0) }
 
-func (b *broker) memory() budget.Figures {
+func (b *broker) memory() budget.Stats {
 	synctest.Wait()
-	return b.options.Memory.Figures()
+	return b.options.Memory.Stats()
 }
 
 func (b *broker) evictStalled() {

@@ -172,8 +172,8 @@ func (c *connection) appendAnswer(out []byte, in *session.Incoming) ([]byte, err
 	if in.Missed && in.Message.QoS == 1 && c.decoder.Version == wire.V5 {
 		// The client may resend the message for the queue. With QoS 2, subscribers would get it twice.
 		in.Err = session.ErrQueueFull
-		if in.Misfit != nil {
-			in.Err = in.Misfit
+		if in.Violation != nil {
+			in.Err = in.Violation
 		}
 	}
 	if in.Err != nil {

@@ -37,7 +37,7 @@ func TestRefusedPublishIsNotStored(t *testing.T) {
 		second := msg("t=2", 2)
 		second.PacketID = 2
 		b.connect("d").send(msg("t=1", 2), second).expect("PUBREC #1", "DISCONNECT 93", closed)
-		equal(t, "stored", b.sessions.Figures().Published, 1)
+		equal(t, "stored", b.sessions.Stats().Published, 1)
 	}, func(s *setup) { s.options.Limits.ReceiveMax = 1 })
 }
 
@@ -50,7 +50,7 @@ func TestPayloadMustBeUTF8IfItIsMarkedSo(t *testing.T) {
 		b.knock("b", will("t", 0), func(p *wire.Connect) { p.Will.Payload, p.Will.Properties = []byte{0xff}, text }).
 			expect("CONNACK 99", closed)
 		witness.expect("t=\xff", "t=ü\x00")
-		equal(t, "retained", b.sessions.Figures().Retained, 0)
+		equal(t, "retained", b.sessions.Stats().Retained, 0)
 	})
 }
 
@@ -105,7 +105,7 @@ func TestClientGetsNoMoreThanItAccepts(t *testing.T) {
 		c = b.connect("a", persistent, with(wire.ReceiveMaximum, 1))
 		c.expect("t=b q1 #3 dup")
 		c.send(ack(wire.PUBACK, 3)).expect("t=c q1 #4 dup")
-		equal(t, "dropped", b.sessions.Figures().Dropped, 1)
+		equal(t, "dropped", b.sessions.Stats().Dropped, 1)
 	})
 }
 

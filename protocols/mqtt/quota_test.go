@@ -31,7 +31,7 @@ func TestSessionLimitRefusesOnlyNewPersistentSessions(t *testing.T) {
 		b.knock("new", persistent).expect("CONNACK 97", closed)
 		b.cutPower()
 		b.knock("new", persistent, v311).expect("CONNACK 88", closed)
-		equal(t, "sessions", b.sessions.Figures().Sessions, 3)
+		equal(t, "sessions", b.sessions.Stats().Sessions, 3)
 
 		b.connect("not persistent")
 		equal(t, "session present", b.connect("online", persistent).connack.SessionPresent, true)
@@ -67,7 +67,7 @@ func TestExpiredRetainedMessagesMakeRoomWithoutASubscriber(t *testing.T) {
 		b.publish(retained(msg("t/a="+strings.Repeat("x", 5000), 1, brief...)),
 			retained(msg("t/b=stays", 1)), retained(msg("t/c=goes", 1, brief...)))
 		time.Sleep(2 * time.Minute)
-		equal(t, "retained messages", b.sessions.Figures().Retained, 1)
+		equal(t, "retained messages", b.sessions.Stats().Retained, 1)
 	}, func(s *setup) { s.view.Limits.Retained = 3 })
 }
 

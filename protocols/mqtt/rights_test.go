@@ -112,7 +112,7 @@ func TestEveryServedPacketIsCheckedOrNeedsNoRight(t *testing.T) {
 		}
 		b.knock("a", as("nobody"), will("t", 0)).expect("CONNACK 87", closed)
 		b.knock("a", as("stranger")).expect("CONNACK 87", closed)
-		equal(t, "messages stored", b.sessions.Figures().Published, 1)
+		equal(t, "messages stored", b.sessions.Stats().Published, 1)
 	}, withRights)
 }
 

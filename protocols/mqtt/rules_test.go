@@ -66,7 +66,7 @@ func TestSessionsLoseNothingWhenRulesChange(t *testing.T) {
 		for _, id := range []string{"own", "member"} {
 			expectSeries(t, slices.Sorted(slices.Values(b.connect(id, persistent).drain())), 4)
 		}
-		equal(t, "skipped", b.sessions.Figures().Skipped, 0)
+		equal(t, "skipped", b.sessions.Stats().Skipped, 0)
 		equal(t, "keys", b.recordKeys(), "all: d1/telemetry; d1: d1/telemetry d1/telemetry; telemetry: d1")
 	})
 }

@@ -42,7 +42,7 @@ func TestMQTTScalesToIdleClientsOverPipes(t *testing.T) {
 		expectOn(t, conns[i], command)
 	}
 	each := (memoryInUse() - before) / clients
-	equal(t, "connected clients", b.sessions.Figures().Connected, clients)
+	equal(t, "connected clients", b.sessions.Stats().Connected, clients)
 	if t.Logf("%d clients take %d bytes each", clients, each); each >= limit {
 		t.Errorf("a client must take under %d bytes", limit)
 	}
@@ -55,12 +55,12 @@ func checkFanOut(t *testing.T, b *broker, conns []net.Conn) {
 		sendOn(conns[i], subscription(0, "commands/all"))
 		expectOn(t, conns[i], "SUBACK 00")
 	}
-	before := b.sessions.Figures().RecordsRead
+	before := b.sessions.Stats().RecordsRead
 	sendOn(conns[0], msg("commands/all=go", 0))
 	for i := 0; i < len(conns) && !t.Failed(); i++ {
 		expectOn(t, conns[i], "commands/all=go")
 	}
-	equal(t, "records read", b.sessions.Figures().RecordsRead-before, 1)
+	equal(t, "records read", b.sessions.Stats().RecordsRead-before, 1)
 }
 
 // sendOn sends a packet. If that fails, so does the next read.

@@ -101,19 +101,19 @@ func (s *Server) Drain(ctx context.Context) error {
 	return s.roster.Drain(ctx, func(c *connection) { c.Disconnect(errShuttingDown) }, (*connection).cut)
 }
 
-// Figures holds the statistics of the server and its sessions since startup.
-type Figures struct {
-	session.Figures
+// Stats holds the statistics of the server and its sessions since startup.
+type Stats struct {
+	session.Stats
 	Refused                 int64 // refused CONNECT packets
 	Violations              int64 // connections ended for a malformed packet or a protocol error
 	KeepAlivesMissed        int64
 	BytesRead, BytesWritten int64
 }
 
-// Figures returns the server's current statistics.
-func (s *Server) Figures() Figures {
-	return Figures{
-		Figures: s.opts.Sessions.Figures(), Refused: s.refused.Load(), Violations: s.violations.Load(),
+// Stats returns the server's current statistics.
+func (s *Server) Stats() Stats {
+	return Stats{
+		Stats: s.opts.Sessions.Stats(), Refused: s.refused.Load(), Violations: s.violations.Load(),
 		KeepAlivesMissed: s.silent.Load(), BytesRead: s.bytesRead.Load(), BytesWritten: s.bytesWritten.Load(),
 	}
 }

@@ -123,7 +123,7 @@ func TestRetentionOvertakesASession(t *testing.T) {
 		b.publish(msg("t=kept", 1))
 		time.Sleep(3 * time.Second) // for the cache of pages
 		b.connect("a", persistent).expect("PUBREL #2", "t=kept q1 #3")
-		equal(t, "overtaken", b.sessions.Figures().Overtaken, 3)
+		equal(t, "overtaken", b.sessions.Stats().Overtaken, 3)
 	})
 }
 

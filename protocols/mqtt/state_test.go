@@ -31,7 +31,7 @@ func TestDeepFiltersAreRefusedWhenTheirIndexesFillTheMemory(t *testing.T) {
 			wish.Subscriptions = append(wish.Subscriptions, wire.Subscription{Filter: fmt.Append(nil, i, strings.Repeat("/", session.LevelsMax-1))})
 		}
 		b.connect("deep").send(wish).await()
-		if n := b.sessions.Figures().Subscriptions; n < 50 || n > 90 { // each takes 12 KiB
+		if n := b.sessions.Stats().Subscriptions; n < 50 || n > 90 { // each takes 12 KiB
 			t.Errorf("1 MiB holds %d filters", n)
 		}
 	}, withMemory)

@@ -13,7 +13,7 @@ func (c *connection) subscribe(f wire.Frame) error {
 		return err
 	}
 	id, _ := p.Properties.Int(wire.SubscriptionIdentifier)
-	wishes := make([]session.Subscription, len(p.Subscriptions))
+	requests := make([]session.Subscription, len(p.Subscriptions))
 	for i, w := range p.Subscriptions {
 		if len(w.Filter) == 0 {
 			return errEmptyFilter
@@ -21,34 +21,34 @@ func (c *connection) subscribe(f wire.Frame) error {
 		if c.bridge {
 			w.NoLocal, w.RetainAsPublished = true, true // an echo would loop between the brokers
 		}
-		wishes[i] = session.Subscription{
+		requests[i] = session.Subscription{
 			Filter: string(w.Filter), ID: id, QoS: w.QoS, NoLocal: w.NoLocal,
 			RetainAsPublished: w.RetainAsPublished, RetainHandling: session.RetainHandling(w.RetainHandling),
 		}
 	}
 	s := c.session.Load()
-	outcomes, err := s.Subscribe(wishes)
+	outcomes, err := s.Subscribe(requests)
 	if err != nil {
 		return err
 	}
-	if err := c.writeWithin(c.suback(p.PacketID, wishes, outcomes)); err != nil {
+	if err := c.writeWithin(c.suback(p.PacketID, requests, outcomes)); err != nil {
 		return err
 	}
 	s.Resume()
 	c.subscribed = true
 	for i, o := range outcomes {
-		if o.Retained && strings.HasPrefix(wishes[i].Filter, "$SYS/") {
-			s.Announce(c.server.systemMessages(), wishes[i].Filter)
+		if o.Retained && strings.HasPrefix(requests[i].Filter, "$SYS/") {
+			s.Announce(c.server.systemMessages(), requests[i].Filter)
 		}
 	}
 	return nil
 }
 
 // suback returns the answer to SUBSCRIBE. Its reason string explains the last refusal.
-func (c *connection) suback(id uint16, wishes []session.Subscription, outcomes []session.Outcome) *wire.Suback {
-	ack, reason := &wire.Suback{PacketID: id, Codes: make([]wire.Code, len(wishes))}, ""
+func (c *connection) suback(id uint16, requests []session.Subscription, outcomes []session.Outcome) *wire.Suback {
+	ack, reason := &wire.Suback{PacketID: id, Codes: make([]wire.Code, len(requests))}, ""
 	for i, o := range outcomes {
-		ack.Codes[i] = wire.Code(wishes[i].QoS)
+		ack.Codes[i] = wire.Code(requests[i].QoS)
 		if o.Err != nil {
 			ack.Codes[i], reason = explain(o.Err)
 		}

@@ -13,7 +13,7 @@ const systemEvery = 10 * time.Second
 // PublishSystem sends this node's $SYS topics to their subscribers, and returns the delay before
 // the next call.
 func (s *Server) PublishSystem() (next time.Duration) {
-	s.loads.sample(s.counters(s.Figures()))
+	s.loads.sample(s.counters(s.Stats()))
 	if s.opts.Sessions.HasSystemSubscribers() {
 		s.opts.Sessions.Announce(s.systemMessages())
 	}
@@ -26,7 +26,7 @@ func (s *Server) systemMessages() (messages []message.MQTT) {
 		messages = append(messages,
 			message.MQTT{Topic: []byte("$SYS/broker/" + name), Payload: fmt.Append(nil, value), Retain: true})
 	}
-	f := s.Figures()
+	f := s.Stats()
 	add("version", "polylog version "+s.opts.Version)
 	add("uptime", fmt.Sprintf("%d seconds", time.Since(s.started)/time.Second))
 	add("clients/connected", f.Connected)
@@ -41,7 +41,7 @@ func (s *Server) systemMessages() (messages []message.MQTT) {
 	return messages
 }
 
-func (s *Server) counters(f Figures) []counter {
+func (s *Server) counters(f Stats) []counter {
 	return []counter{
 		{"messages/received", "messages/received", s.packetsRead.Load()},
 		{"messages/sent", "messages/sent", s.answers.Load() + f.Delivered},

@@ -114,7 +114,7 @@ func explain(err error) *refusal {
 		errtype.Is[*exchange.InternalTopicError](err), errtype.Is[*exchange.ReservedError](err), errtype.Is[*exchange.InternalError](err):
 		code = accessRefused
 	case errtype.Is[*queue.InequivalentError](err), errtype.Is[*queue.ArgumentError](err), errtype.Is[*queue.MoveError](err), errtype.Is[*queue.InUseError](err),
-		errtype.Is[*queue.LimitError](err), errtype.Is[*topic.ConfigError](err), errtype.Is[*topic.ImportError](err), errtype.Is[*topic.MisfitError](err),
+		errtype.Is[*queue.LimitError](err), errtype.Is[*topic.ConfigError](err), errtype.Is[*topic.ImportError](err), errtype.Is[*topic.ViolationError](err),
 		errtype.Is[*exchange.ArgumentError](err), errtype.Is[*message.TooLargeError](err), errtype.Is[*amqpconn.TxLimitError](err), errtype.Is[*logstore.LimitError](err),
 		errtype.Is[*publish.FullError](err), errtype.Is[*publish.OverflowError](err), errtype.Is[*publish.SchemaError](err), errtype.Is[*amqpconn.PropertyError](err),
 		errors.Is(err, budget.ErrFull), errors.Is(err, logstore.ErrConflict):

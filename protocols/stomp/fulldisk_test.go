@@ -17,7 +17,7 @@ func TestAFullDiskHoldsAReceiptBack(t *testing.T) {
 		n.disk.SetCapacity(n.disk.Used())
 		c.write(wholeSegment)
 		time.Sleep(time.Minute)
-		if got := n.Figures().Confirmed; got != 1 {
+		if got := n.Stats().Confirmed; got != 1 {
 			t.Errorf("%d messages have their receipts", got)
 		}
 		n.heal()

@@ -12,7 +12,7 @@ import (
 
 func TestASenderWithoutHeartbeatsGivesItsBuffersBack(t *testing.T) {
 	single(t, func(t *testing.T, n *node) {
-		spare := func() int64 { return n.o.Store.Memory().Figures().Used[budget.Spare] }
+		spare := func() int64 { return n.o.Store.Memory().Stats().Used[budget.Spare] }
 		c, body := n.connect(), strings.Repeat("x", 500<<10)
 		c.write("SEND destination:q receipt:1;" + body)
 		c.expect("RECEIPT 1")

@@ -78,8 +78,8 @@ func (s *Server) Drain(ctx context.Context) error {
 	return s.roster.Drain(ctx, func(c *connection) { c.Force("the broker is shutting down") }, (*connection).Cut)
 }
 
-// Figures holds the front-end's statistics: current values, and counters since it was created.
-type Figures struct {
+// Stats holds the front-end's statistics: current values, and counters since it was created.
+type Stats struct {
 	Connections, Subscriptions int64
 	FeedSubscriptions          int64 // subscriptions that share a stream
 
@@ -101,10 +101,10 @@ type counters struct {
 	confirmTimes timing.Histogram
 }
 
-// Figures returns the server's current statistics.
-func (s *Server) Figures() Figures {
+// Stats returns the server's current statistics.
+func (s *Server) Stats() Stats {
 	c := &s.counts
-	return Figures{
+	return Stats{
 		Connections: c.connections.Load(), Subscriptions: c.subscriptions.Load(), FeedSubscriptions: c.feedSubscriptions.Load(),
 		LoginsRefused: c.loginsRefused.Load(), Errors: c.errors.Load(), HeartbeatsMissed: c.heartbeatsMissed.Load(), SlowClients: c.SlowClients.Load(),
 		BytesRead: c.BytesRead.Load(), BytesWritten: c.BytesWritten.Load(),

@@ -11,8 +11,8 @@
 //   - Spare and Recycle share the buffers of large messages among all connections.
 //   - An idle connection keeps a small read buffer and no write buffer.
 //
-// Callers are responsible for backpressure. They check Writer.Room before adding deliveries, and
-// call Writer.Await before reading more requests from a peer with a backlog of responses.
+// Callers are responsible for backpressure. They check Writer.FreeSpace before adding deliveries,
+// and call Writer.Await before reading more requests from a peer with a backlog of responses.
 //
 // Start with reader.go, then writer.go.
 package stream

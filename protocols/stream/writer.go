@@ -48,10 +48,10 @@ type Writer struct {
 }
 
 // NewWriter returns a writer and starts its goroutine, which ends with Close. limit is the size in
-// bytes that Room and Await compare with. If the peer reads less than pieceBytes within patience,
-// and is not Alive, the connection is closed and the pending output is dropped. If drained is not
-// nil, the goroutine calls it when a caller was refused and at most half of limit is pending. It
-// must not block.
+// bytes that FreeSpace and Await compare with. If the peer reads less than pieceBytes within
+// patience, and is not Alive, the connection is closed and the pending output is dropped. If
+// drained is not nil, the goroutine calls it when a caller was refused and at most half of limit is
+// pending. It must not block.
 func NewWriter(conn net.Conn, limit int, patience time.Duration, drained func()) *Writer {
 	w := NewLazyWriter(conn, limit, patience, drained)
 	w.lazy = false
@@ -68,7 +68,7 @@ func NewLazyWriter(conn net.Conn, limit int, patience time.Duration, drained fun
 	return w
 }
 
-// Charge makes the writer count its memory in an account, and offer less Room while memory is
+// Charge makes the writer count its memory in an account, and offer less FreeSpace while memory is
 // tight. Call it before the first write.
 func (w *Writer) Charge(a *budget.Account) {
 	w.mu.Lock()
@@ -175,9 +175,9 @@ func (w *Writer) Waiting() int {
 	return w.waiting()
 }
 
-// Room returns how many bytes are left up to the limit. If there is no room, drained will be
+// FreeSpace returns how many bytes are left up to the limit. If there is no room, drained will be
 // called.
-func (w *Writer) Room() int {
+func (w *Writer) FreeSpace() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	left := w.account.Window(w.limit) - w.waiting()

@@ -111,7 +111,7 @@ func TestWriterTellsOnceWhenItHasDrained(t *testing.T) {
 	close(ready)
 	block := make([]byte, 50_000)
 	written := 0
-	for w.Room() > 0 {
+	for w.FreeSpace() > 0 {
 		w.Write(block)
 		written += len(block)
 	}

@@ -80,7 +80,7 @@ func (e *edit) txn(version []byte) logstore.Txn {
 		If: []logstore.Condition{logstore.KeyUnchanged(versionKey, version)},
 		Do: []logstore.Op{logstore.Put(versionKey, strconv.AppendUint(nil, parseVersion(version)+1, 10))},
 		// An operator must be able to take a right away from the client that fills the disk.
-		MakesRoom: true,
+		FreesSpace: true,
 	}
 	txn.Do = append(txn.Do, e.keepHadLogins()...)
 	for _, key := range slices.Sorted(maps.Keys(e.values)) {

@@ -83,7 +83,7 @@ func (s *stand) bind(name string) *topic.Topic {
 
 // publish stores n messages in one transaction.
 func (s *stand) publish(n int, delay func() int64) {
-	var g publish.Gathering
+	var g publish.WriteBatch
 	var to exchange.Route
 	var b message.TableBuilder
 	for range n {
@@ -133,7 +133,7 @@ func (s *stand) check() {
 			s.t.Fatalf("message %d, due at %d, is missing at %d", n, due, s.now.Load())
 		}
 	}
-	if got, want := s.Figures().Waiting, int64(len(s.due))-chunk.Next; got != want {
+	if got, want := s.Stats().Waiting, int64(len(s.due))-chunk.Next; got != want {
 		s.t.Fatalf("%d messages wait, want %d", got, want)
 	}
 }
@@ -223,7 +223,7 @@ func TestAMessageIsRoutedWhenItIsDue(t *testing.T) {
 	s.check()
 	s.must(s.opts.Router.Delete(t.Context(), "/", "later", false))
 	s.releaseAfter(1500)
-	if got, want := s.Figures(), (Figures{Released: 1, Dropped: 1}); got != want {
+	if got, want := s.Stats(), (Stats{Released: 1, Dropped: 1}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
@@ -264,7 +264,7 @@ func heapBytes() int64 {
 func (s *stand) growWriteBuffers() {
 	value := make([]byte, 1<<20)
 	for range 20 {
-		var g publish.Gathering
+		var g publish.WriteBatch
 		g.AddRecord(s.queue, s.queue.Shards[0], s.now.Load(), nil, value, nil)
 		s.must(g.Commit(s.t.Context(), s.store, logstore.Txn{}))
 	}
@@ -287,11 +287,11 @@ func TestAMillionWaitingMessagesCostNoMemory(t *testing.T) {
 	// The least of three leaves out the buffers of the store's background work.
 	grown := slices.Min(heaps[rounds-3:]) - slices.Min(heaps[:3])
 	t.Logf("the heap grew by %d bytes for %d messages", grown, rounds*round)
-	if waiting := s.Figures().Waiting; grown > 4*waiting || waiting != int64(rounds*round) {
+	if waiting := s.Stats().Waiting; grown > 4*waiting || waiting != int64(rounds*round) {
 		t.Errorf("%d waiting messages take %d bytes", waiting, grown)
 	}
 	s.releaseAfter(2 * 86_400_000)
-	if got, want := s.Figures(), (Figures{Released: int64(rounds * round)}); got != want {
+	if got, want := s.Stats(), (Stats{Released: int64(rounds * round)}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
@@ -318,7 +318,7 @@ func TestMessagesWaitInOrderForTheEndOfAnImport(t *testing.T) {
 	s.must(EachWaiting(s.opts.Topics, 0, func(*Waiting) bool { listed++; return true }))
 	closed, _ := s.store.Next(finished.Shards[0])
 	open, _ := s.store.Next(s.queue.Shards[0])
-	if f := s.Figures(); closed != 0 || open != n || f.Waiting != 2*n || listed != 2*n || f.Dropped != 0 {
+	if f := s.Stats(); closed != 0 || open != n || f.Waiting != 2*n || listed != 2*n || f.Dropped != 0 {
 		t.Fatalf("the closed topic has %d messages and the queue %d; %d are listed; %+v", closed, open, listed, f)
 	}
 	s.must(s.opts.Topics.EndImport(t.Context(), finished))

@@ -97,7 +97,7 @@ func fenceSteps(ctx context.Context, s *logstore.Store) error {
 	c, unchanged := readClock(s)
 	c.steps++
 	_, err := s.Commit(ctx, logstore.Txn{
-		If: []logstore.Condition{unchanged}, Do: []logstore.Op{c.put()}, Wait: logstore.Relaxed, MakesRoom: true,
+		If: []logstore.Condition{unchanged}, Do: []logstore.Op{c.put()}, Wait: logstore.Relaxed, FreesSpace: true,
 	})
 	if errors.Is(err, logstore.ErrConflict) {
 		return nil // a step has changed the clock key, which makes all earlier steps conflict
@@ -145,7 +145,7 @@ func (d *deletion) deleteOf(ctx context.Context, sh logstore.Shard, chunk logsto
 	}
 	for some := range slices.Chunk(chosen, deletedAtOnce) {
 		_, err := d.store.Commit(ctx, logstore.Txn{
-			If: d.only, Do: []logstore.Op{logstore.Delete(sh, some...)}, Wait: logstore.Relaxed, MakesRoom: true,
+			If: d.only, Do: []logstore.Op{logstore.Delete(sh, some...)}, Wait: logstore.Relaxed, FreesSpace: true,
 		})
 		if err != nil {
 			return err

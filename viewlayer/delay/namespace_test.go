@@ -18,7 +18,7 @@ func TestDeletedNamespaceLosesItsMessagesWhileSchedulersMoveThem(t *testing.T) {
 		s.race(30)
 		s.must(DeleteNamespace(t.Context(), s.opts.Topics, "other", always))
 		err := DeleteNamespace(t.Context(), s.opts.Topics, "/", logstore.KeyAbsent(clockKey))
-		if n := s.Figures().Waiting; n != 100 || !errors.Is(err, logstore.ErrConflict) {
+		if n := s.Stats().Waiting; n != 100 || !errors.Is(err, logstore.ErrConflict) {
 			t.Fatalf("%d messages wait after deletions that were to remove none: %v", n, err)
 		}
 		var moving sync.WaitGroup
@@ -29,7 +29,7 @@ func TestDeletedNamespaceLosesItsMessagesWhileSchedulersMoveThem(t *testing.T) {
 		})
 		err = DeleteNamespace(t.Context(), s.opts.Topics, "/", always)
 		moving.Wait()
-		if n := s.Figures().Waiting; n != 0 || err != nil {
+		if n := s.Stats().Waiting; n != 0 || err != nil {
 			t.Fatalf("%d messages are left: %v", n, err)
 		}
 	}

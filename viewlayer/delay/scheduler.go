@@ -23,7 +23,7 @@ type Options struct {
 	Logger *logging.Logger
 }
 
-// Scheduler releases delayed messages. One goroutine calls Await and Release; any may call Figures.
+// Scheduler releases delayed messages. One goroutine calls Await and Release; any may call Stats.
 type Scheduler struct {
 	opts   Options
 	store  *logstore.Store
@@ -130,16 +130,16 @@ func isTooLarge(err error) bool {
 	return full || limit
 }
 
-// Figures are a scheduler's metrics.
-type Figures struct {
+// Stats are a scheduler's metrics.
+type Stats struct {
 	Waiting  int64 // messages in the whole cluster
 	Released int64 // released by this node to at least one queue
 	Dropped  int64 // dropped by this node, because they had no queue when they were due
 }
 
-// Figures returns the current metrics.
-func (s *Scheduler) Figures() Figures {
-	f := Figures{Released: s.released.Load(), Dropped: s.dropped.Load()}
+// Stats returns the current metrics.
+func (s *Scheduler) Stats() Stats {
+	f := Stats{Released: s.released.Load(), Dropped: s.dropped.Load()}
 	count := func(sh logstore.Shard) {
 		if n, err := s.store.Live(sh); err == nil {
 			f.Waiting += n

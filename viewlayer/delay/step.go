@@ -43,7 +43,7 @@ type step struct {
 	deleted, unstorable int64
 	unheard             int64 // due envelopes that need no queue, and have none
 	held                int   // due envelopes that have to wait for an import
-	messages            publish.Gathering
+	messages            publish.WriteBatch
 	route               exchange.Route
 	headers             []record.RecordHeader
 }

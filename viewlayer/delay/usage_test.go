@@ -19,7 +19,7 @@ func TestUsageFollowsEnvelopesThroughTheWheel(t *testing.T) {
 			s.releaseAfter(r.Int64N(2000))
 		}
 		got, other := u.Bytes(t.Context(), "/"), u.Bytes(t.Context(), "other")
-		if n := s.Figures().Waiting; each < 1000 || got != n*each || other != 0 {
+		if n := s.Stats().Waiting; each < 1000 || got != n*each || other != 0 {
 			t.Fatalf("%d messages of %d bytes count as %d, and as %d for another namespace", n, each, got, other)
 		}
 	}

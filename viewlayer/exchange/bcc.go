@@ -58,7 +58,7 @@ func (r *Router) seal(keys message.BlindKeys) (message.BlindKeys, error) {
 	for !found {
 		first, second := r.newID(), r.newID()
 		_, err := r.store.Commit(context.Background(), logstore.Txn{
-			If: []logstore.Condition{logstore.KeyAbsent(sealingKey)}, MakesRoom: true,
+			If: []logstore.Condition{logstore.KeyAbsent(sealingKey)}, FreesSpace: true,
 			Do: []logstore.Op{logstore.Put(sealingKey, slices.Concat(first[:], second[:]))},
 		})
 		if err != nil && !errors.Is(err, logstore.ErrConflict) {

@@ -23,9 +23,9 @@ const removedAtOnce = 512
 // delete deletes an exchange under some conditions, and then its bindings.
 func (r *Router) delete(ctx context.Context, x *exchange, only ...logstore.Condition) error {
 	txn := logstore.Txn{
-		If:        append(only, x.exists()),
-		Do:        []logstore.Op{logstore.Remove(x.key()), logstore.Remove(stampPrefix + x.id)},
-		MakesRoom: true,
+		If:         append(only, x.exists()),
+		Do:         []logstore.Op{logstore.Remove(x.key()), logstore.Remove(stampPrefix + x.id)},
+		FreesSpace: true,
 	}
 	r.deletingExchange(&txn, x)
 	err := r.commit(ctx, txn)
@@ -54,7 +54,7 @@ func (r *Router) bindingsOf(id string) (keys []string) {
 func (r *Router) removeBindings(ctx context.Context, keys []string, only ...logstore.Condition) error {
 	sources := map[string]bool{}
 	for chunk := range slices.Chunk(keys, removedAtOnce) {
-		txn := logstore.Txn{If: slices.Clip(only), MakesRoom: true}
+		txn := logstore.Txn{If: slices.Clip(only), FreesSpace: true}
 		for _, key := range chunk {
 			txn.Do = append(txn.Do, logstore.Remove(key))
 			source, _ := bindingEnds(key)

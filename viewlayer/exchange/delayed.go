@@ -16,7 +16,7 @@ import (
 
 // A delayed exchange interrupts the routing of a message with a delay. Route lists a placeholder
 // for the exchange among the queues: an internal topic that is in no catalog, and whose shard is
-// the inbox. Gathering.Add stores an envelope there, and package delay passes it to RouteDue when
+// the inbox. WriteBatch.Add stores an envelope there, and package delay passes it to RouteDue when
 // it is due. A message with its own due time is held back in the same way by the exchange that it
 // names.
 

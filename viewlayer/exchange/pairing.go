@@ -224,7 +224,7 @@ func (r *Router) deletePairings(ctx context.Context, namespace string, only logs
 		})
 	}
 	for chunk := range slices.Chunk(ops, removedAtOnce) {
-		txn := logstore.Txn{If: []logstore.Condition{only}, Do: append(chunk, r.restamp(pairingStampKey)), MakesRoom: true}
+		txn := logstore.Txn{If: []logstore.Condition{only}, Do: append(chunk, r.restamp(pairingStampKey)), FreesSpace: true}
 		if err := r.commit(ctx, txn); err != nil {
 			return err
 		}

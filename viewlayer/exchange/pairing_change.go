@@ -219,7 +219,7 @@ func (r *Router) Unpair(ctx context.Context, by *access.Principal, exchange stri
 			return err
 		}
 		ops := p.forgetTopics(slices.Sorted(maps.Keys(r.deletedTopics(p.namespace)[exchange])))
-		err := r.commit(ctx, logstore.Txn{Do: append(ops, logstore.Remove(p.key()), r.restamp(pairingStampKey)), MakesRoom: true})
+		err := r.commit(ctx, logstore.Txn{Do: append(ops, logstore.Remove(p.key()), r.restamp(pairingStampKey)), FreesSpace: true})
 		if err != nil {
 			return err
 		}
@@ -255,7 +255,7 @@ func (r *Router) disconnect(ctx context.Context, p *pairing, topics []*topic.Top
 			}
 		}
 		ops := append(r.removePaired(p, t.Name, t.ID), r.markUnpaired(p, t))
-		return r.commit(ctx, logstore.Txn{Do: ops, MakesRoom: true})
+		return r.commit(ctx, logstore.Txn{Do: ops, FreesSpace: true})
 	})
 }
 

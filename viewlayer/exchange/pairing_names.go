@@ -66,7 +66,7 @@ func (p *pairing) withoutPairing() string {
 		"and the routing key as the record key", p.Exchange)
 }
 
-// addWildcards gives a topic to each wildcard that overlaps no other lasting binding.
+// addWildcards gives a topic to each wildcard that overlaps no other permanent binding.
 func (p *pairPlan) addWildcards() {
 	var keys []string
 	for _, b := range p.r.BindingsFrom(p.namespace, p.Exchange) {

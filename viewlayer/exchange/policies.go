@@ -58,7 +58,7 @@ func (r *Router) ApplyPolicies(ctx context.Context, c *policy.Change) error {
 }
 
 func (r *Router) applyTo(ctx context.Context, c *policy.Change, names []string) error {
-	txn := logstore.Txn{If: []logstore.Condition{c.Unchanged()}, MakesRoom: true}
+	txn := logstore.Txn{If: []logstore.Condition{c.Unchanged()}, FreesSpace: true}
 	for _, name := range names {
 		x, err := r.find(c.Vhost(), name)
 		if err != nil || !c.Concerns(policy.Exchange, name, policy.ParseApplied(x.applied)) {

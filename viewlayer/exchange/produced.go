@@ -40,8 +40,8 @@ var recordRouters = sync.Pool{New: func() any { return &recordRouter{scratch: re
 const recordRouterKept = 2 << 20
 
 // RouteBatch implements publish.Router. The error is a *publish.RouteError, a *publish.RecordError,
-// that of publish.Gathering.Add or the store's, or it matches record.ErrTooLarge.
-func (r *Router) RouteBatch(ctx context.Context, p *publish.Produced, to *publish.Gathering, nowMillis int64) ([]logstore.Condition, error) {
+// that of publish.WriteBatch.Add or the store's, or it matches record.ErrTooLarge.
+func (r *Router) RouteBatch(ctx context.Context, p *publish.Produced, to *publish.WriteBatch, nowMillis int64) ([]logstore.Condition, error) {
 	rr := recordRouters.Get().(*recordRouter)
 	defer func() {
 		rr.route.Message, rr.route.keys = message.Published{}, nil // they point into the request

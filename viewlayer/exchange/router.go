@@ -124,5 +124,5 @@ func (r *Router) restamp(key string) logstore.Op {
 	return logstore.Put(key, stamp[:])
 }
 
-// Quota returns the value of publish.Gathering.Quota for the publishers of a vhost.
+// Quota returns the value of publish.WriteBatch.Quota for the publishers of a vhost.
 func (r *Router) Quota(vhost string) vhostquota.Vhost { return r.topics.Quotas().Of(vhost) }

@@ -153,9 +153,9 @@ func (g *group) joinMixed(now time.Time, r *JoinRequest) (JoinResult, error) {
 		return JoinResult{}, err
 	}
 	names, owned, err := g.readSubscription(r.Protocols)
-	wish := subscribed{names: names}
+	requested := subscribed{names: names}
 	if err == nil {
-		err = g.admitManaged(known, (&member{id: id, instance: r.InstanceID, clientID: r.ClientID, protocols: r.Protocols, holding: &holding{subscribed: wish}}).size())
+		err = g.admitManaged(known, (&member{id: id, instance: r.InstanceID, clientID: r.ClientID, protocols: r.Protocols, holding: &holding{subscribed: requested}}).size())
 	}
 	if err != nil {
 		return JoinResult{}, err
@@ -166,7 +166,7 @@ func (g *group) joinMixed(now time.Time, r *JoinRequest) (JoinResult, error) {
 	if len(m.revoking) == 0 {
 		m.revokeBy = time.Time{}
 	}
-	g.subscribe(m, wish)
+	g.subscribe(m, requested)
 	err = g.step(now, m, owned)
 	return JoinResult{MemberID: id, Generation: m.epoch, ProtocolType: consumerType, Protocol: r.Protocols[0].Name}, err
 }

@@ -118,11 +118,11 @@ func (g *group) rematch(now time.Time) (changed bool) {
 		if p == nil || m.filter.version == p.version {
 			continue
 		}
-		wish := m.subscribed
-		wish.matched = p.readable(m.mayRead)
-		if g.admitManaged(m, m.size()-m.subscribed.size()+wish.size()) == nil {
-			changed = changed || !wish.equal(&m.subscribed)
-			g.subscribe(m, wish)
+		requested := m.subscribed
+		requested.matched = p.readable(m.mayRead)
+		if g.admitManaged(m, m.size()-m.subscribed.size()+requested.size()) == nil {
+			changed = changed || !requested.equal(&m.subscribed)
+			g.subscribe(m, requested)
 			m.filter.version = p.version
 		}
 	}

@@ -371,7 +371,7 @@ func (s *stage) play(line string) {
 			s.t.Fatal(err)
 		}
 	case "figures":
-		s.say("%+v", s.c.Figures())
+		s.say("%+v", s.c.Stats())
 	case "restart":
 		s.restart()
 	case "rival": // another coordinator writes the group

@@ -125,7 +125,7 @@ func (t *Table) put(ctx context.Context, key string, value []byte, with ...logst
 }
 
 func (t *Table) write(ctx context.Context, ops ...logstore.Op) error {
-	_, err := t.store.Commit(ctx, logstore.Txn{Do: ops, MakesRoom: true})
+	_, err := t.store.Commit(ctx, logstore.Txn{Do: ops, FreesSpace: true})
 	return err
 }
 

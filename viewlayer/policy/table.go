@@ -173,7 +173,7 @@ func (t *Table) change(ctx context.Context, p *Policy, op logstore.Op) error {
 		Do: []logstore.Op{
 			op, logstore.Put(duePrefix+sized(p.Vhost)+p.id(), stamp[:]), logstore.Put(vhostKey(p.Vhost, generationID), stamp[:]),
 		},
-		Wait: logstore.Relaxed, MakesRoom: true, // a limit may be needed to free space on a full disk
+		Wait: logstore.Relaxed, FreesSpace: true, // a limit may be needed to free space on a full disk
 	})
 	return err
 }
@@ -226,7 +226,7 @@ func (t *Table) applyDue(ctx context.Context, vhost string) error {
 // commitAll commits operations in small transactions, without waiting for the disk.
 func (t *Table) commitAll(ctx context.Context, ops []logstore.Op, only ...logstore.Condition) error {
 	for some := range slices.Chunk(ops, ChangedAtOnce) {
-		if _, err := t.store.Commit(ctx, logstore.Txn{If: only, Do: some, Wait: logstore.Relaxed, MakesRoom: true}); err != nil {
+		if _, err := t.store.Commit(ctx, logstore.Txn{If: only, Do: some, Wait: logstore.Relaxed, FreesSpace: true}); err != nil {
 			return err
 		}
 	}

@@ -34,14 +34,14 @@ func (c *capturing) targets(queues, captures []*topic.Topic) []*topic.Topic {
 }
 
 // FitsCaptured is like Fits, but also counts the capture topics.
-func (g *Gathering) FitsCaptured(queues, captures []*topic.Topic, m *message.Published) bool {
+func (g *WriteBatch) FitsCaptured(queues, captures []*topic.Topic, m *message.Published) bool {
 	return g.Fits(g.capturing.targets(queues, captures), m)
 }
 
 // AddCaptured is like Add, but also stores the message in the capture topics, unless it is routed
 // to queues that all refuse or deduplicate it. A message that is delayed for all its queues is
 // captured when it is due.
-func (g *Gathering) AddCaptured(queues, captures []*topic.Topic, m *message.Published, nowMillis int64) error {
+func (g *WriteBatch) AddCaptured(queues, captures []*topic.Topic, m *message.Published, nowMillis int64) error {
 	if len(captures) == 0 {
 		return g.Add(queues, m, nowMillis)
 	}

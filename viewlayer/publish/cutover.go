@@ -13,9 +13,9 @@ import (
 )
 
 // After a cutover, a message that goes to an event topic is omitted from the queue. A cutover may
-// begin or end between routing and commit. A Gathering therefore always builds the queue's copy and
-// records which topics get the same message. It decides whether to omit the copy before each commit
-// attempt (docs/internals/cutover.md).
+// begin or end between routing and commit. A WriteBatch therefore always builds the queue's copy
+// and records which topics get the same message. It decides whether to omit the copy before each
+// commit attempt (docs/internals/cutover.md).
 
 // topicCopy is a message's record in a topic that could be the event topic of a cutover.
 type topicCopy struct {
@@ -29,7 +29,7 @@ const notStored = math.MaxInt64
 // copyRange is the part of overlaps.copies that belongs to one message.
 type copyRange struct{ from, to int32 }
 
-// overlaps tracks the messages of a Gathering that go to both a queue and a topic.
+// overlaps tracks the messages of a WriteBatch that go to both a queue and a topic.
 type overlaps struct {
 	source  topicCopy // of the Kafka batch that is being routed, if any
 	copies  []topicCopy
@@ -117,7 +117,7 @@ func markBCC(m *message.Published) *message.Published {
 
 // AsOneMessage runs add, and treats the records that it adds for home and others as copies of one
 // message, so that cutovers apply to them.
-func (g *Gathering) AsOneMessage(home *topic.Topic, others []*topic.Topic, add func() error) error {
+func (g *WriteBatch) AsOneMessage(home *topic.Topic, others []*topic.Topic, add func() error) error {
 	if len(others) > 0 && g.overlaps.begin(others, topicCopy{topic: home, offset: notStored}) {
 		defer g.overlaps.end()
 	}
@@ -125,7 +125,7 @@ func (g *Gathering) AsOneMessage(home *topic.Topic, others []*topic.Topic, add f
 }
 
 // noteOverlap records which topics have a copy of the record that was just added to queue t.
-func (g *Gathering) noteOverlap(t *topic.Topic, sh logstore.Shard) {
+func (g *WriteBatch) noteOverlap(t *topic.Topic, sh logstore.Shard) {
 	if !g.overlaps.adding || !t.IsQueue() {
 		return
 	}
@@ -149,7 +149,7 @@ func (g *Gathering) noteOverlap(t *topic.Topic, sh logstore.Shard) {
 // ApplyCutovers decides which copies AppendOps omits, and returns the conditions for committing its
 // operations. It waits while the cutover of one of the queues begins or ends. Store calls it
 // itself.
-func (g *Gathering) ApplyCutovers(ctx context.Context, s *logstore.Store) (conditions []logstore.Condition, err error) {
+func (g *WriteBatch) ApplyCutovers(ctx context.Context, s *logstore.Store) (conditions []logstore.Condition, err error) {
 	var inUse []string
 	for _, vhost := range g.overlaps.vhosts {
 		unchanged, used := cutover.Version(s, vhost)
@@ -181,7 +181,7 @@ func (g *Gathering) ApplyCutovers(ctx context.Context, s *logstore.Store) (condi
 }
 
 // omit marks the records of b that q must not store, because its group reads them from a topic.
-func (g *Gathering) omit(s *logstore.Store, b *batch, q cutover.Queue, sh logstore.Shard) {
+func (g *WriteBatch) omit(s *logstore.Store, b *batch, q cutover.Queue, sh logstore.Shard) {
 	o, omitted := &b.overlaps, make([]bool, b.records.Len())
 	for i, r := range o.records {
 		if i > 0 && r == o.records[i-1] {

@@ -50,7 +50,7 @@ func (l *limits) admitCandidate(ctx context.Context, c *candidate) (stored bool,
 
 // commitIDs adds the ids of the admitted messages to the transaction that stores the messages, and
 // passes it to commit. The transaction must have space for dedup.IDsMax more conditions.
-func (g *Gathering) commitIDs(ctx context.Context, txn logstore.Txn, commit func(logstore.Txn) error) error {
+func (g *WriteBatch) commitIDs(ctx context.Context, txn logstore.Txn, commit func(logstore.Txn) error) error {
 	ids, own := g.limits.ids, len(txn.If)
 	if ids == nil {
 		return commit(txn)

@@ -74,7 +74,7 @@ func CreateInbox(ctx context.Context, s *logstore.Store) (logstore.Shard, error)
 func isDelayedExchange(t *topic.Topic) bool { return t.Internal }
 
 // addDelayed implements Add for a route that includes delayed exchanges.
-func (g *Gathering) addDelayed(to []*topic.Topic, m *message.Published, nowMillis int64) error {
+func (g *WriteBatch) addDelayed(to []*topic.Topic, m *message.Published, nowMillis int64) error {
 	raw := m.Properties
 	if m.WithBCC != nil {
 		raw = m.WithBCC
@@ -110,7 +110,7 @@ func (g *Gathering) addDelayed(to []*topic.Topic, m *message.Published, nowMilli
 	return nil
 }
 
-func (g *Gathering) envelopeHeaders(m *message.Published) []record.RecordHeader {
+func (g *WriteBatch) envelopeHeaders(m *message.Published) []record.RecordHeader {
 	var from message.Sender
 	var bits byte
 	if m.Sender != nil && len(m.Exchange) > 0 {
@@ -194,6 +194,6 @@ func WatchDelays(ctx context.Context, s *logstore.Store, t *topic.Topic, unique 
 		return logstore.KeyAbsent(inboxKey), nil
 	}
 	put := logstore.Put(DelayWatchKey(t), unique)
-	_, err := s.Commit(ctx, logstore.Txn{If: []logstore.Condition{t.Exists()}, Do: []logstore.Op{put}, Wait: logstore.Relaxed, MakesRoom: true})
+	_, err := s.Commit(ctx, logstore.Txn{If: []logstore.Condition{t.Exists()}, Do: []logstore.Op{put}, Wait: logstore.Relaxed, FreesSpace: true})
 	return logstore.KeyIs(DelayWatchKey(t), unique), err
 }

@@ -11,8 +11,8 @@ import (
 
 // This file uploads the batches of direct topics to the bucket, and counts each batch's write path.
 // The upload happens once, before admission, so that it blocks no other publisher. The log stores a
-// stub only if the topic's settings are unchanged: compaction or routing, if enabled during the
-// upload, would have to read the batch back from the bucket.
+// remote reference only if the topic's settings are unchanged: compaction or routing, if enabled
+// during the upload, would have to read the batch back from the bucket.
 
 // MayGoDirect reports whether storing the batch may wait for an upload.
 func (p *Produced) MayGoDirect() bool { return p.Topic.WritesDirect() && !p.isCopied() }
@@ -61,7 +61,7 @@ func unchanged(topics []*topic.Topic) (conditions []logstore.Condition) {
 	return conditions
 }
 
-// packing holds a Gathering's upload state for direct topics.
+// packing holds a WriteBatch's upload state for direct topics.
 type packing struct {
 	shards    map[logstore.Shard]*topic.Topic
 	packed    *logstore.Packed
@@ -75,7 +75,7 @@ func (d *packing) reset() {
 }
 
 // noteDirect records whether the last added record belongs to a direct topic.
-func (g *Gathering) noteDirect(t *topic.Topic, sh logstore.Shard) {
+func (g *WriteBatch) noteDirect(t *topic.Topic, sh logstore.Shard) {
 	d := &g.packing
 	if !g.Direct || !t.WritesDirect() {
 		d.hasOthers = true
@@ -88,7 +88,7 @@ func (g *Gathering) noteDirect(t *topic.Topic, sh logstore.Shard) {
 }
 
 // pack uploads the batches whose topics are all direct, if the store finds that worthwhile.
-func (g *Gathering) pack(ctx context.Context, s *logstore.Store) *logstore.Packed {
+func (g *WriteBatch) pack(ctx context.Context, s *logstore.Store) *logstore.Packed {
 	d := &g.packing
 	if d.hasOthers {
 		g.Producer.NoteOther()

@@ -36,7 +36,7 @@ func TestWritersThatTheLogThrottlesGoDirect(t *testing.T) {
 	const size = 8 << 10
 	for name, write := range map[string]func(context.Context, *logstore.Store, *topic.Topic, *direct.Producer) error{
 		"gathered": func(ctx context.Context, s *logstore.Store, to *topic.Topic, from *direct.Producer) error {
-			g := Gathering{Log: s, Direct: true, Producer: from}
+			g := WriteBatch{Log: s, Direct: true, Producer: from}
 			if err := g.Add([]*topic.Topic{to}, &message.Published{Body: make([]byte, size)}, 1); err != nil {
 				return err
 			}

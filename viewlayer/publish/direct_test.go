@@ -41,7 +41,7 @@ func TestASharedBatchGoesDirectOnlyIfAllItsTopicsDo(t *testing.T) {
 	f := newFixture(t)
 	s, a, b, local := f.topics.Store(), f.create("a", 1, directConfig), f.create("b", 1, directConfig), f.create("local", 1, nil)
 	startPacking(s)
-	g, m := Gathering{Log: s, Direct: true}, &message.Published{Body: make([]byte, packedSize)}
+	g, m := WriteBatch{Log: s, Direct: true}, &message.Published{Body: make([]byte, packedSize)}
 	f.must(g.Add([]*topic.Topic{a, b, local}, m, 1))
 	f.must(g.Store(t.Context(), s, Plan{}))
 	f.expectPacked(0, map[*topic.Topic]int64{a: 0, b: 0, local: 0})
@@ -83,11 +83,11 @@ func TestAllAttemptsOfAnAppendShareOneUpload(t *testing.T) {
 	f.expectPacked(1, map[*topic.Topic]int64{remote: 1, local: 0})
 }
 
-func TestCompactionThatBeginsDuringAnUploadMeetsNoStub(t *testing.T) {
+func TestCompactionThatBeginsDuringAnUploadMeetsNoRemoteRef(t *testing.T) {
 	t.Parallel()
 	for name, write := range map[string]func(*fixture, *topic.Topic) error{
 		"gathered": func(f *fixture, to *topic.Topic) error {
-			g := Gathering{Log: f.topics.Store(), Direct: true}
+			g := WriteBatch{Log: f.topics.Store(), Direct: true}
 			f.must(g.Add([]*topic.Topic{to}, &message.Published{Body: make([]byte, packedSize)}, 1))
 			return g.Store(t.Context(), f.topics.Store(), Plan{})
 		},

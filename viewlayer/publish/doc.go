@@ -5,7 +5,7 @@
 // Guarantees:
 //
 //   - A message for several topics is appended to all of them in one transaction.
-//   - A Gathering collects messages for one transaction. Each partition gets them in the order in
+//   - A WriteBatch collects messages for one transaction. Each partition gets them in the order in
 //     which they were added.
 //   - A Kafka producer's batch is stored without a copy, unless it must be split or rewritten.
 //   - If a topic's route.exchange setting routes copies of a batch's messages, they are stored
@@ -22,7 +22,7 @@
 //
 //   - If a direct topic's commit fails because the pack's round is closed or the topic has changed,
 //     it is retried with the original batches. A commit with an unknown outcome is not retried this
-//     way, because its stubs may have been committed.
+//     way, because its remote references may have been committed.
 //   - Messages of tier.direct_min or more are uploaded even if that slows their producer down. An
 //     unsaturated log would always be faster, but the operator has chosen to keep such large
 //     messages out of it.

@@ -25,12 +25,12 @@ func earlinessOf(s *logstore.Store) (e earliness) {
 // MayDeliverEarly reports whether consumers may get the messages before their fsync. A message that
 // needs admission never qualifies. A power loss would forget its deduplication ID, and length
 // limits measure only synced records.
-func (g *Gathering) MayDeliverEarly() bool {
+func (g *WriteBatch) MayDeliverEarly() bool {
 	return g.messages > 0 && !g.limits.needAdmission() && (g.early.scope == logstore.EarlyAll || g.early.transient == g.messages)
 }
 
 // noteEarly checks the message that was just added.
-func (g *Gathering) noteEarly(to []*topic.Topic, m *message.Published) {
+func (g *WriteBatch) noteEarly(to []*topic.Topic, m *message.Published) {
 	e := &g.early
 	if e.scope == logstore.EarlyTransient && e.transient == g.messages-1 && len(g.capturing.topics) == 0 && isTransient(to, m) {
 		e.transient++

@@ -30,7 +30,7 @@ type heldRecord struct {
 }
 
 // addHeld implements Add when at least one topic is being imported.
-func (g *Gathering) addHeld(to []*topic.Topic, m *message.Published, nowMillis int64) error {
+func (g *WriteBatch) addHeld(to []*topic.Topic, m *message.Published, nowMillis int64) error {
 	var open, closed []*topic.Topic
 	for _, t := range to {
 		if t.Importing {
@@ -40,13 +40,13 @@ func (g *Gathering) addHeld(to []*topic.Topic, m *message.Published, nowMillis i
 		}
 	}
 	return g.hold(closed, nowMillis,
-		func(alone *Gathering, t *topic.Topic) error { return alone.Add([]*topic.Topic{t}, m, nowMillis) },
+		func(alone *WriteBatch, t *topic.Topic) error { return alone.Add([]*topic.Topic{t}, m, nowMillis) },
 		func() error { return g.Add(open, m, nowMillis) })
 }
 
 // hold adds an inbox record for each topic in closed, using convert to build it. The optional
 // addOthers adds the message for its other topics. If that fails, hold adds nothing.
-func (g *Gathering) hold(closed []*topic.Topic, nowMillis int64, convert func(*Gathering, *topic.Topic) error, addOthers func() error) error {
+func (g *WriteBatch) hold(closed []*topic.Topic, nowMillis int64, convert func(*WriteBatch, *topic.Topic) error, addOthers func() error) error {
 	var inbox logstore.Shard
 	canHold := g.Log != nil && g.Holds
 	if canHold {
@@ -82,8 +82,8 @@ func (g *Gathering) hold(closed []*topic.Topic, nowMillis int64, convert func(*G
 
 // convertHeld returns the record that t would store if it were not being imported, and an upper
 // bound on its size.
-func (g *Gathering) convertHeld(t *topic.Topic, convert func(*Gathering, *topic.Topic) error) (heldRecord, int, error) {
-	open, alone := *t, Gathering{Log: g.Log, Holds: true, turn: g.turn}
+func (g *WriteBatch) convertHeld(t *topic.Topic, convert func(*WriteBatch, *topic.Topic) error) (heldRecord, int, error) {
+	open, alone := *t, WriteBatch{Log: g.Log, Holds: true, turn: g.turn}
 	open.Importing, alone.schemas.skips = false, true
 	if err := convert(&alone, &open); err != nil {
 		return heldRecord{}, 0, err

@@ -183,7 +183,7 @@ func (im *Import) deleteHoles(ctx context.Context) error {
 	if len(im.holes) == 0 {
 		return nil
 	}
-	txn := logstore.Txn{MakesRoom: true}
+	txn := logstore.Txn{FreesSpace: true}
 	for rest := im.holes; len(rest) > 0; {
 		n := min(len(rest), logstore.MaxRanges)
 		txn.Do, rest = append(txn.Do, logstore.Delete(im.shard, rest[:n]...)), rest[n:]

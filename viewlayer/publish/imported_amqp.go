@@ -43,11 +43,11 @@ func (im *Import) StoreAMQP(ctx context.Context, messages []message.Published, o
 // length. It does not wait for the disk. A repeated call with the same token stores nothing and
 // returns the same number.
 //
-// The target may also be a topic, which treats the messages as described at Gathering.Holds.
+// The target may also be a topic, which treats the messages as described at WriteBatch.Holds.
 //
 // The queue's import key holds the last call's token, and that number as a uvarint.
 func ImportToQueue(ctx context.Context, s *logstore.Store, gate Gate, queue *topic.Topic, token [16]byte, messages []message.Published, nowMillis int64) (int, error) {
-	key, g, to := queue.ImportKey(0), Gathering{Log: s, Gate: gate}, []*topic.Topic{queue}
+	key, g, to := queue.ImportKey(0), WriteBatch{Log: s, Gate: gate}, []*topic.Topic{queue}
 	if queue.IsQueue() {
 		g.schemas.skips = true // the source has accepted the messages
 	} else {

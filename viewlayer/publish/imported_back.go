@@ -98,7 +98,7 @@ func StoreBackPosition(ctx context.Context, s *logstore.Store, t *topic.Topic, p
 	}
 	_, err = s.Commit(ctx, logstore.Txn{
 		If: []logstore.Condition{t.Unchanged(), logstore.KeyUnchanged(key, before)}, Do: []logstore.Op{logstore.Put(key, value)},
-		Wait: logstore.Relaxed, MakesRoom: true, // copying back must continue on a full disk
+		Wait: logstore.Relaxed, FreesSpace: true, // copying back must continue on a full disk
 	})
 	if errors.Is(err, logstore.ErrConflict) { // another copier stored its position first
 		return nil
@@ -123,8 +123,8 @@ func ReadCommitted(s *logstore.Store, sh logstore.Shard, from int64, bytes int) 
 // Kafka's, it unblocks writes and returns a *topic.ImportError.
 func ReopenImport(ctx context.Context, topics *topic.Catalog, t *topic.Topic) (waiting int64, done bool, err error) {
 	s, flowing := topics.Store(), 0
-	txn := logstore.Txn{If: []logstore.Condition{t.Unchanged()}, MakesRoom: true}
-	var obstacle string
+	txn := logstore.Txn{If: []logstore.Condition{t.Unchanged()}, FreesSpace: true}
+	var blocker string
 	var unsent int64
 	for i, sh := range t.Shards {
 		next, err := s.Next(sh) // read before the keys, which a concurrent import may advance
@@ -135,34 +135,34 @@ func ReopenImport(ctx context.Context, topics *topic.Catalog, t *topic.Topic) (w
 		if p == nil {
 			if end := ImportedEnd(s, t, i); next > end {
 				unsent += next - end
-				obstacle = fmt.Sprintf("partition %d has records that must first flow back, by `polylog import kafka -follow -back`", i)
+				blocker = fmt.Sprintf("partition %d has records that must first flow back, by `polylog import kafka -follow -back`", i)
 			}
 			continue
 		}
 		if reason := p.offsetMismatch(s, sh, next); reason != "" {
-			obstacle = fmt.Sprintf("partition %d %s", i, reason)
+			blocker = fmt.Sprintf("partition %d %s", i, reason)
 		}
 		flowing, waiting, unsent = flowing+1, waiting+next-p.Equal, unsent+next-p.Here
 		txn.If = append(txn.If, logstore.NextIs(sh, next))
 		txn.Do = append(txn.Do, logstore.Put(t.ImportKey(i), binary.AppendUvarint(nil, uint64(next))), logstore.Remove(backKey(t, i)))
 	}
 	if flowing > 0 && flowing < len(t.Shards) {
-		obstacle = "it has partitions that do not flow back"
+		blocker = "it has partitions that do not flow back"
 	}
 	if t.MayHaveHoles() && !t.Importing {
-		obstacle = "it is a queue, or its ack.policy has changed"
+		blocker = "it is a queue, or its ack.policy has changed"
 	}
 	switch {
-	case obstacle != "":
+	case blocker != "":
 		if t.Importing && flowing > 0 {
 			if err := topics.EndImport(ctx, t); err != nil {
 				return 0, false, err
 			}
 		}
 		if unsent > 0 {
-			obstacle += fmt.Sprintf("; do not delete it yet, because %d offsets have not flowed back", unsent)
+			blocker += fmt.Sprintf("; do not delete it yet, because %d offsets have not flowed back", unsent)
 		}
-		return 0, false, &topic.ImportError{Name: t.Name, Reason: "cannot be imported again: " + obstacle}
+		return 0, false, &topic.ImportError{Name: t.Name, Reason: "cannot be imported again: " + blocker}
 	case !t.Importing: // writes in flight may still append, so another call is needed
 		return waiting, false, topics.ResumeImport(ctx, t)
 	case waiting > 0:

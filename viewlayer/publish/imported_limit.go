@@ -43,7 +43,7 @@ func checkCopyBackSize(t *topic.Topic, batchBytes int) error {
 }
 
 // checkCopyBackSizes calls checkCopyBackSize on each topic for a single record of this size.
-func (g *Gathering) checkCopyBackSizes(recordBytes int, to ...*topic.Topic) error {
+func (g *WriteBatch) checkCopyBackSizes(recordBytes int, to ...*topic.Topic) error {
 	for i := 0; i < len(to) && !g.Holds; i++ {
 		if err := checkCopyBackSize(to[i], record.HeaderSize+recordBytes+offsetHeaderBytes); err != nil {
 			return err

@@ -11,7 +11,7 @@ import (
 
 // Two kinds of messages would be lost without their publisher knowing: a message that a full queue
 // rejects when the publisher cannot be told, and a delayed message that is unroutable when it is
-// due. A Keeper stores them elsewhere, in the Gathering's transaction.
+// due. A Keeper stores them elsewhere, in the WriteBatch's transaction.
 
 // Keeper is an Admission that stores undeliverable messages which no publisher will resend.
 type Keeper interface {
@@ -35,7 +35,7 @@ type conditionalKeeper interface {
 }
 
 // AddUnrouted adds a delayed message that is due, and for which its exchange has found no queue.
-func (g *Gathering) AddUnrouted(e Envelope) {
+func (g *WriteBatch) AddUnrouted(e Envelope) {
 	m := &e.Message
 	for _, b := range []*[]byte{&e.Namespace, &e.Exchange, &m.Exchange, &m.RoutingKey, &m.Properties, &m.Body} {
 		*b = bytes.Clone(*b)
@@ -44,16 +44,16 @@ func (g *Gathering) AddUnrouted(e Envelope) {
 }
 
 // SetAside reserves bytes of the transaction for the caller's own operations, until Reset.
-func (g *Gathering) SetAside(bytes int) { g.bytes += bytes }
+func (g *WriteBatch) SetAside(bytes int) { g.bytes += bytes }
 
 // keep passes the Keeper the refused and unrouted messages that must be kept. It adds to txn the
 // operations that store them. k is nil without such messages, or if the admission is not a Keeper.
-func (g *Gathering) keep(ctx context.Context, txn *logstore.Txn) (k Keeper, err error) {
+func (g *WriteBatch) keep(ctx context.Context, txn *logstore.Txn) (k Keeper, err error) {
 	l := &g.limits
 	if k, _ = l.admission.(Keeper); k == nil || l.missed+len(l.unrouted) == 0 {
 		return nil, nil
 	}
-	k.BeginKeeping(GatheringMax-g.capacity()-g.refusedBytes(), g.Splits)
+	k.BeginKeeping(WriteBatchMax-g.capacity()-g.refusedBytes(), g.Splits)
 	for _, b := range g.batches.list[:g.batches.n] {
 		for c, it := range b.refusedRecords() {
 			if c.kept = c.keeps && !c.duplicate; c.kept {
@@ -81,7 +81,7 @@ func (g *Gathering) keep(ctx context.Context, txn *logstore.Txn) (k Keeper, err 
 
 // refusedBytes returns the bytes of the bodies that the transaction omits, because all queues of
 // their batch have refused them.
-func (g *Gathering) refusedBytes() (n int) {
+func (g *WriteBatch) refusedBytes() (n int) {
 	for _, b := range g.batches.list[:g.batches.n] {
 		if len(b.shards) > 1 && len(b.refused) == len(b.shards) { // such a batch has one message
 			n += b.refused[0].bytes
@@ -95,7 +95,7 @@ func (g *Gathering) refusedBytes() (n int) {
 
 // isFull reports whether a queue would refuse a body of this size now. The result is cached per
 // queue until Reset.
-func (g *Gathering) isFull(t *topic.Topic, bytes int) bool {
+func (g *WriteBatch) isFull(t *topic.Topic, bytes int) bool {
 	full, known := g.schemas.fullDivertTopics[t.ID]
 	if known || !refuses(t) || g.Gate == nil {
 		return full

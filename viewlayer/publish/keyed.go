@@ -62,7 +62,7 @@ func (k *keyed) remember(b *record.Builder) {
 }
 
 // addKeyed implements Add when at least one topic sets record.key or header.profile.
-func (g *Gathering) addKeyed(to []*topic.Topic, m *message.Published, nowMillis int64) (err error) {
+func (g *WriteBatch) addKeyed(to []*topic.Topic, m *message.Published, nowMillis int64) (err error) {
 	k, before := &g.keyed, g.bytes
 	k.topics, k.shards = append(k.topics[:0], to...), k.shards[:0]
 	slices.SortStableFunc(k.topics, compareVariants)
@@ -94,7 +94,7 @@ func (g *Gathering) addKeyed(to []*topic.Topic, m *message.Published, nowMillis 
 	return err
 }
 
-func (g *Gathering) addVariant(to []*topic.Topic, m message.Published, nowMillis int64) error {
+func (g *WriteBatch) addVariant(to []*topic.Topic, m message.Published, nowMillis int64) error {
 	if source := to[0].KeySource(); source != "" {
 		key, err := g.converter.KeyFrom(source, &m)
 		if err != nil {

@@ -21,7 +21,7 @@ const (
 
 // reserve returns the free space required before a message is converted. It is 0 for the copied and
 // shared layouts: their size was already checked, and an estimate could wrongly reject the message.
-func (g *Gathering) reserve(m *message.Published) int {
+func (g *WriteBatch) reserve(m *message.Published) int {
 	if g.layout != mixed {
 		return 0
 	}

@@ -40,7 +40,7 @@ func TestATotalBoundsBothLayouts(t *testing.T) {
 		for i := range batches {
 			total, err := decodeTotal(stored)
 			f.must(err)
-			g := Gathering{Log: f.topics.Store(), sizeMeter: &sizeMeter{routedTotal: total, newest: map[logstore.Shard]uint64{}}}
+			g := WriteBatch{Log: f.topics.Store(), sizeMeter: &sizeMeter{routedTotal: total, newest: map[logstore.Shard]uint64{}}}
 			for range 1 + r.IntN(40) {
 				m := message.Published{RoutingKey: keys[r.IntN(len(keys))], Properties: []byte{0, 0}, Body: make([]byte, r.IntN(200))}
 				batches[i] = append(batches[i], routed{routes[r.IntN(len(routes))], m})
@@ -53,7 +53,7 @@ func TestATotalBoundsBothLayouts(t *testing.T) {
 		f.must(err)
 		r.Shuffle(len(batches), reflect.Swapper(batches))
 		for l, most := range map[layout][2]int{copied: {total.copiedBytes, total.partitions}, shared: {total.sharedBytes, total.appendsShared()}} {
-			g := Gathering{Log: f.topics.Store(), layout: l}
+			g := WriteBatch{Log: f.topics.Store(), layout: l}
 			for i, one := range slices.Concat(batches...) {
 				f.must(g.Add(one.to, &one.m, int64(i)<<40))
 			}

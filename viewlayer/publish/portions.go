@@ -38,7 +38,7 @@ func portions(batches []*Produced) (all [][]*Produced) {
 		}
 		shards[p.Shard] = true
 		if p.packed.Has(p.Batch) {
-			continue // a stub is small
+			continue // a remote reference is small
 		}
 		if size += p.Batch.Len(); size > portionBytes && i > from {
 			all, from, size = append(all, batches[from:i]), i, p.Batch.Len()

@@ -26,7 +26,7 @@ func TestOnlyIndependentBatchesAreCommittedInPortions(t *testing.T) {
 	} {
 		var batches []*Produced
 		for _, shard := range c.shards {
-			batches = append(batches, &Produced{Shard: shard, Batch: batch, packed: new(logstore.Packed)}) // without stubs
+			batches = append(batches, &Produced{Shard: shard, Batch: batch, packed: new(logstore.Packed)}) // without remote references
 		}
 		var sizes []int
 		all := portions(batches)

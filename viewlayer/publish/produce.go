@@ -207,7 +207,7 @@ func continues(b, last record.Batch) bool {
 const routedOverhead = 128
 
 func overheadOfRouting(b record.Batch) int64 {
-	return min(routedOverhead*int64(b.Count()), GatheringMax)
+	return min(routedOverhead*int64(b.Count()), WriteBatchMax)
 }
 
 func copyBytes(b record.Batch) int64 {

@@ -12,9 +12,9 @@ import (
 
 // Router routes the records of topics that set route.exchange. Package exchange implements it.
 type Router interface {
-	// RouteBatch routes each record through the exchange, and adds the copies to the Gathering. In a
+	// RouteBatch routes each record through the exchange, and adds the copies to the WriteBatch. In a
 	// cluster it returns the condition that the bindings are still the same.
-	RouteBatch(ctx context.Context, p *Produced, to *Gathering, nowMillis int64) ([]logstore.Condition, error)
+	RouteBatch(ctx context.Context, p *Produced, to *WriteBatch, nowMillis int64) ([]logstore.Condition, error)
 }
 
 // RouteError means that a topic's records cannot be routed through its route.exchange.
@@ -24,18 +24,18 @@ func (e *RouteError) Error() string {
 	return fmt.Sprintf("the route.exchange of topic '%s' cannot take the records: %s", e.Topic, e.Reason)
 }
 
-var routedWriteBatches = sync.Pool{New: func() any { return new(Gathering) }}
+var routedWriteBatches = sync.Pool{New: func() any { return new(WriteBatch) }}
 
 // pooledBytesMax is the largest buffer capacity that is returned to a pool.
 const pooledBytesMax = 8 << 20
 
-func (a *Appender) takeWriteBatch() *Gathering {
-	g := routedWriteBatches.Get().(*Gathering)
+func (a *Appender) takeWriteBatch() *WriteBatch {
+	g := routedWriteBatches.Get().(*WriteBatch)
 	g.Log, g.Gate = a.Store, a.Gate
 	return g
 }
 
-func (g *Gathering) recycle() {
+func (g *WriteBatch) recycle() {
 	g.Reset()
 	g.Log, g.Gate, g.source = nil, nil, nil
 	g.Holds, g.layout, g.sizeMeter = false, mixed, nil
@@ -45,7 +45,7 @@ func (g *Gathering) recycle() {
 }
 
 // route routes a batch through its topic's route.exchange, and adds the copies to g.
-func (a *Appender) route(ctx context.Context, p *Produced, g *Gathering) ([]logstore.Condition, error) {
+func (a *Appender) route(ctx context.Context, p *Produced, g *WriteBatch) ([]logstore.Condition, error) {
 	if a.Router == nil {
 		return nil, &RouteError{p.Topic.Name, "this broker does not support exchanges"}
 	}
@@ -62,7 +62,7 @@ func (a *Appender) route(ctx context.Context, p *Produced, g *Gathering) ([]logs
 
 // routeAll adds the messages of all routed batches, and returns the conditions for storing them. It
 // continues after a rejected batch, so that a single retry can exclude all rejected batches.
-func (a *Appender) routeAll(ctx context.Context, batches []*Produced, g *Gathering) (conditions []logstore.Condition, err error) {
+func (a *Appender) routeAll(ctx context.Context, batches []*Produced, g *WriteBatch) (conditions []logstore.Condition, err error) {
 	for _, p := range batches {
 		if p.Topic.IsRouted() {
 			unchanged, failure := a.routeConforming(ctx, p, g)
@@ -84,7 +84,7 @@ func (a *Appender) routeAll(ctx context.Context, batches []*Produced, g *Gatheri
 }
 
 // routeConforming calls route, and fails if a routed message fails schema validation.
-func (a *Appender) routeConforming(ctx context.Context, p *Produced, g *Gathering) ([]logstore.Condition, error) {
+func (a *Appender) routeConforming(ctx context.Context, p *Produced, g *WriteBatch) ([]logstore.Condition, error) {
 	s := &g.schemas
 	earlier := len(s.violations)
 	unchanged, err := a.route(ctx, p, g)
@@ -93,7 +93,7 @@ func (a *Appender) routeConforming(ctx context.Context, p *Produced, g *Gatherin
 	}
 	if err := g.firstViolation(); err != nil {
 		s.violations = s.violations[earlier:]
-		g.ReportMisfits()
+		g.ReportViolations()
 		return nil, err
 	}
 	if p.reported {
@@ -105,7 +105,7 @@ func (a *Appender) routeConforming(ctx context.Context, p *Produced, g *Gatherin
 // commitAdmitted commits txn, which stores the batches, together with their routed copies. If any
 // destination of a batch is full, the whole batch is rejected. A single admission finds all such
 // batches. g must be empty.
-func (a *Appender) commitAdmitted(ctx context.Context, txn logstore.Txn, batches []*Produced, g *Gathering) (logstore.Result, error) {
+func (a *Appender) commitAdmitted(ctx context.Context, txn logstore.Txn, batches []*Produced, g *WriteBatch) (logstore.Result, error) {
 	unchanged, err := a.routeAll(ctx, batches, g)
 	if err != nil {
 		return logstore.Result{}, err

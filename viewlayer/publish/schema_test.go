@@ -14,7 +14,7 @@ import (
 // unreachable is a registry that cannot ask the other nodes.
 type unreachable struct{ noted int }
 
-func (u *unreachable) Note(topic.Misfit) { u.noted++ }
+func (u *unreachable) Note(topic.Violation) { u.noted++ }
 
 func (*unreachable) Check(string, *topic.SchemaRule) topic.SchemaCheck {
 	return func(topic.Contents, bool) ([]byte, error) { return nil, logstore.ErrClosed }
@@ -25,7 +25,7 @@ func TestAMessageThatCannotBeJudgedIsNotDiverted(t *testing.T) {
 	f, registry := newFixture(t), &unreachable{}
 	strict := f.create("strict", 1, map[string]string{topic.ConfigSchemaValidation: "id", topic.ConfigSchemaInvalid: "divert:aside"})
 	strict.Catalog().AttachSchemas(registry)
-	var g Gathering
+	var g WriteBatch
 	for _, err := range []error{
 		g.Add([]*topic.Topic{strict}, &message.Published{Body: []byte("good")}, 0),
 		g.AddMQTT(strict, strict.Shards[0], &message.MQTT{Topic: []byte("strict"), Payload: []byte("good")}, 0),
@@ -34,7 +34,7 @@ func TestAMessageThatCannotBeJudgedIsNotDiverted(t *testing.T) {
 			t.Errorf("got %v, want the store's error", err)
 		}
 	}
-	if g.ReportMisfits(); g.Len()+registry.noted > 0 {
+	if g.ReportViolations(); g.Len()+registry.noted > 0 {
 		t.Errorf("%d messages were added, and %d counted", g.Len(), registry.noted)
 	}
 }
@@ -43,7 +43,7 @@ func TestAMessageThatCannotBeJudgedIsNotDiverted(t *testing.T) {
 type picky struct{ unreachable }
 
 func (*picky) Check(string, *topic.SchemaRule) topic.SchemaCheck {
-	return func(topic.Contents, bool) ([]byte, error) { return nil, new(topic.MisfitError) }
+	return func(topic.Contents, bool) ([]byte, error) { return nil, new(topic.ViolationError) }
 }
 
 func TestDivertingWithoutAMajorityIsNoRefusal(t *testing.T) {
@@ -54,7 +54,7 @@ func TestDivertingWithoutAMajorityIsNoRefusal(t *testing.T) {
 	f.topics.AttachSchemas(new(picky))
 	order.Cut()
 	defer order.Mend()
-	var g Gathering
+	var g WriteBatch
 	if err := g.Add([]*topic.Topic{strict}, &message.Published{Body: []byte("bad")}, 0); !errtype.Is[*logstore.UnavailableError](err) {
 		t.Errorf("got %v, want the store's error", err)
 	}

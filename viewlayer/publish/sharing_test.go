@@ -49,7 +49,7 @@ func TestWhichMessagesShareABatch(t *testing.T) {
 		"a run of small ones":  {shareBytes / 2, "1 12 12 12", "[1]x2 [2]x1 [1 2]x2"},
 		"a subset":             {10, "123 12", "[1 2 3]x1 [1]x1 [2]x1"},
 	} {
-		g := Gathering{Log: idleStore(t)}
+		g := WriteBatch{Log: idleStore(t)}
 		for shards := range strings.FieldsSeq(c.to) {
 			var to []*topic.Topic
 			for _, digit := range shards {
@@ -73,7 +73,7 @@ func TestCopiesCountOnlyWhereTheLogCannotShare(t *testing.T) {
 	t.Parallel()
 	for queues, size := range map[int]int{40: 2 << 20, 30_000: shareBytes - 1} {
 		to, m := looseTopics(queues), &message.Published{Body: make([]byte, size)}
-		g := Gathering{}
+		g := WriteBatch{}
 		if err := g.Add(to, m, 1); !errors.As(err, new(*FullError)) {
 			t.Errorf("%d copies of %d bytes: %v", queues, size, err)
 		}
@@ -91,7 +91,7 @@ func TestAMessageThatOutgrowsItsEstimateReachesNoQueue(t *testing.T) {
 		return append(binary.BigEndian.AppendUint32([]byte(prefix), uint32(len(b))), b...)
 	}
 	m := &message.Published{Properties: sized("\x20\x00", sized("\x01hA", sized("S", bytes.Repeat([]byte{1}, 1<<20))))}
-	var g Gathering
+	var g WriteBatch
 	to := looseTopics(20)
 	if !g.Fits(to, m) {
 		t.Fatal("the estimate refuses the message already")
@@ -111,7 +111,7 @@ func TestEachQueueGetsItsMessagesInOrderWhateverIsShared(t *testing.T) {
 	t.Parallel()
 	r, s := seed.Rand(t), newFixture(t)
 	store := s.topics.Store()
-	g := Gathering{Log: store}
+	g := WriteBatch{Log: store}
 	for round := range 30 {
 		topics := make([]*topic.Topic, 4)
 		for i := range topics {
@@ -160,7 +160,7 @@ func someOf(r *rand.Rand, topics []*topic.Topic, n int) (some []*topic.Topic) {
 }
 
 func TestAllocSharing(t *testing.T) {
-	g, to, m := Gathering{Log: idleStore(t)}, looseTopics(10), &message.Published{Body: make([]byte, 1024)}
+	g, to, m := WriteBatch{Log: idleStore(t)}, looseTopics(10), &message.Published{Body: make([]byte, 1024)}
 	n := testing.AllocsPerRun(100, func() {
 		for i := range 100 {
 			if err := g.Add(to[i/25:], m, 1); err != nil {
@@ -180,13 +180,13 @@ func BenchmarkChangingQueues(b *testing.B) {
 	for _, size := range []int{256, 1 << 10, 4 << 10, 16 << 10} {
 		for _, shares := range []*logstore.Store{nil, idleStore(b)} {
 			b.Run(fmt.Sprintf("%d/shares=%v", size, shares != nil), func(b *testing.B) {
-				storeAndRead(b, &Gathering{Log: shares}, &message.Published{Body: make([]byte, size)})
+				storeAndRead(b, &WriteBatch{Log: shares}, &message.Published{Body: make([]byte, size)})
 			})
 		}
 	}
 }
 
-func storeAndRead(b *testing.B, g *Gathering, m *message.Published) {
+func storeAndRead(b *testing.B, g *WriteBatch, m *message.Published) {
 	must := func(_ any, err error) {
 		if err != nil {
 			b.Fatal(err)

@@ -74,7 +74,7 @@ func (r *Routable) each(route func(*topic.Topic, int32, record.Batch) error) err
 // commitIfRoutable stores a transactional batch after checking that CommitRoutable will be able to
 // route the whole Kafka transaction. Producers such as Flink cannot resend acknowledged records, so
 // a rejection at commit would be too late. g must be empty.
-func (a *Appender) commitIfRoutable(ctx context.Context, txn logstore.Txn, p *Produced, g *Gathering) (logstore.Result, error) {
+func (a *Appender) commitIfRoutable(ctx context.Context, txn logstore.Txn, p *Produced, g *WriteBatch) (logstore.Result, error) {
 	var stored []byte
 	if p.TotalKey != "" {
 		stored, _ = a.Store.Get(p.TotalKey)
@@ -90,7 +90,7 @@ func (a *Appender) commitIfRoutable(ctx context.Context, txn logstore.Txn, p *Pr
 		return logstore.Result{}, err
 	}
 	if err := g.firstViolation(); err != nil {
-		g.ReportMisfits()
+		g.ReportViolations()
 		return logstore.Result{}, err
 	}
 	txn.If = p.requireOnce(txn.If, unchanged)
@@ -112,7 +112,7 @@ func (a *Appender) commitIfRoutable(ctx context.Context, txn logstore.Txn, p *Pr
 // admitTotal refuses a batch whose transaction would not fit the log or a queue. Otherwise it adds
 // the write batch's messages to the total's backlogs. It stores and dead-letters nothing, because
 // the records are not committed.
-func (g *Gathering) admitTotal(ctx context.Context, p *Produced, total *routedTotal) error {
+func (g *WriteBatch) admitTotal(ctx context.Context, p *Produced, total *routedTotal) error {
 	if reason := total.excess(); reason != "" {
 		return &TransactionError{p.Topic.Name, reason + "; commit more often"}
 	}
@@ -153,7 +153,7 @@ func (a *Appender) confirmRefusal(ctx context.Context, refusal error, key string
 // limits, wait for an import, or be diverted by a changed schema. The commit is rejected, as a
 // whole, only if the exchange, its bindings or the topic's route have changed.
 func (a *Appender) CommitRoutable(ctx context.Context, txn logstore.Txn, r Routable) (err error) {
-	defer a.Reserve(min(r.Bytes, 4*GatheringMax))()
+	defer a.Reserve(min(r.Bytes, 4*WriteBatchMax))()
 	for _, l := range [...]layout{mixed, copied, shared} {
 		err = a.commitWithLayout(ctx, txn, r, l)
 		if !errtype.Is[*FullError](err) && !errtype.Is[*logstore.LimitError](err) {

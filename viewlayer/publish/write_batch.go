@@ -14,9 +14,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
 )
 
-// Gathering is a write batch: the messages to store in one log transaction. It copies them, and is
+// WriteBatch is a write batch: the messages to store in one log transaction. It copies them, and is
 // not safe for concurrent use. The zero value is empty.
-type Gathering struct {
+type WriteBatch struct {
 	// Log is the store that will get the messages. If it is set, a message for several queues may be
 	// stored once, and the records get text headers. Otherwise each queue gets a copy.
 	Log *logstore.Store
@@ -75,14 +75,14 @@ type FullError struct{ Bytes, Queues int }
 
 func (e *FullError) Error() string {
 	return fmt.Sprintf("no room for a message of %d bytes for %d queues in one transaction: the limit is %d bytes, %d batches and %d deduplication ids",
-		e.Bytes, e.Queues, GatheringMax, shardsMax, dedup.IDsMax)
+		e.Bytes, e.Queues, WriteBatchMax, shardsMax, dedup.IDsMax)
 }
 
 const (
-	// GatheringMax bounds the bytes of a write batch, and shardsMax its appends. The rest of a
+	// WriteBatchMax bounds the bytes of a write batch, and shardsMax its appends. The rest of a
 	// transaction is left to the operations that are committed with them.
-	GatheringMax = logstore.MaxTxn - 512<<10
-	shardsMax    = logstore.MaxOps / 2
+	WriteBatchMax = logstore.MaxTxn - 512<<10
+	shardsMax     = logstore.MaxOps / 2
 	// framingMax is the overhead that Fits allows per record; see estimate.
 	framingMax = 4 << 10
 	// shareBytes is the size from which messages for several queues are shared instead of copied. A
@@ -92,7 +92,7 @@ const (
 )
 
 // Fits reports whether the write batch has space for a message to these topics.
-func (g *Gathering) Fits(to []*topic.Topic, m *message.Published) bool {
+func (g *WriteBatch) Fits(to []*topic.Topic, m *message.Published) bool {
 	copies := len(to)
 	if copies > 1 && g.canShare() {
 		copies = g.keyed.variants(to)
@@ -103,9 +103,9 @@ func (g *Gathering) Fits(to []*topic.Topic, m *message.Published) bool {
 	return g.hasCapacity(copies, m) && g.batches.appends+len(to) <= shardsMax && (g.layout != mixed || g.limits.hasCapacityForIDs(to))
 }
 
-func (g *Gathering) canShare() bool { return g.Log != nil }
+func (g *WriteBatch) canShare() bool { return g.Log != nil }
 
-func (g *Gathering) hasCapacity(copies int, m *message.Published) bool {
+func (g *WriteBatch) hasCapacity(copies int, m *message.Published) bool {
 	return copies*g.reserve(m) <= g.capacity()
 }
 
@@ -115,7 +115,7 @@ func estimate(m *message.Published) int {
 }
 
 // readLogSettings looks up the supported headers and early delivery, before the first message.
-func (g *Gathering) readLogSettings() {
+func (g *WriteBatch) readLogSettings() {
 	if g.messages == 0 {
 		g.early = earlinessOf(g.Log)
 		g.converter.TextHeaders = g.Log != nil
@@ -123,7 +123,7 @@ func (g *Gathering) readLogSettings() {
 	}
 }
 
-func (g *Gathering) valueOf(m *message.Published) []byte {
+func (g *WriteBatch) valueOf(m *message.Published) []byte {
 	switch {
 	case m.IsTombstone():
 		return nil
@@ -133,12 +133,12 @@ func (g *Gathering) valueOf(m *message.Published) []byte {
 	return m.Body
 }
 
-func (g *Gathering) capacity() int { return GatheringMax - g.bytes - g.batches.n*record.HeaderSize }
+func (g *WriteBatch) capacity() int { return WriteBatchMax - g.bytes - g.batches.n*record.HeaderSize }
 
 // Add adds a message for the given distinct topics, with nowMillis as its arrival time. On error,
 // nothing is added. The error is a *FullError, a *topic.ImportError or comes from
 // message.Converter.AppendAMQP.
-func (g *Gathering) Add(to []*topic.Topic, m *message.Published, nowMillis int64) error {
+func (g *WriteBatch) Add(to []*topic.Topic, m *message.Published, nowMillis int64) error {
 	if len(to) == 0 {
 		return nil
 	}
@@ -159,7 +159,7 @@ func (g *Gathering) Add(to []*topic.Topic, m *message.Published, nowMillis int64
 }
 
 // add implements Add after the capacity check.
-func (g *Gathering) add(to []*topic.Topic, m *message.Published, nowMillis int64) error {
+func (g *WriteBatch) add(to []*topic.Topic, m *message.Published, nowMillis int64) error {
 	if !g.schemas.skips && slices.ContainsFunc(to, hasSchema) {
 		return g.addChecked(to, m, nowMillis)
 	}
@@ -184,7 +184,7 @@ func (g *Gathering) add(to []*topic.Topic, m *message.Published, nowMillis int64
 }
 
 // noteAdded counts a message whose records were added to the shards of these topics.
-func (g *Gathering) noteAdded(to []*topic.Topic, shards []logstore.Shard, m *message.Published) {
+func (g *WriteBatch) noteAdded(to []*topic.Topic, shards []logstore.Shard, m *message.Published) {
 	g.messages++
 	for i, t := range to {
 		g.noteDirect(t, shards[i])
@@ -197,7 +197,7 @@ func (g *Gathering) noteAdded(to []*topic.Topic, shards []logstore.Shard, m *mes
 }
 
 // addSame adds the same record for all topics, and leaves their shards in g.to.
-func (g *Gathering) addSame(to []*topic.Topic, m *message.Published, nowMillis int64) error {
+func (g *WriteBatch) addSame(to []*topic.Topic, m *message.Published, nowMillis int64) error {
 	g.to = g.to[:0]
 	for _, t := range to {
 		sh, err := g.shardOfAMQP(t, m)
@@ -226,7 +226,7 @@ func (g *Gathering) addSame(to []*topic.Topic, m *message.Published, nowMillis i
 }
 
 // addRecords adds a message to one batch for the first shards, and a copy for each further shard.
-func (g *Gathering) addRecords(to []*topic.Topic, first, copies []logstore.Shard, m *message.Published, nowMillis int64) error {
+func (g *WriteBatch) addRecords(to []*topic.Topic, first, copies []logstore.Shard, m *message.Published, nowMillis int64) error {
 	b := g.batches.builder(first...)
 	g.keyed.remember(b)
 	mark, before := b.Mark(), b.Size()
@@ -263,7 +263,7 @@ func (g *Gathering) addRecords(to []*topic.Topic, first, copies []logstore.Shard
 
 // shouldShare decides whether the message for the shards g.to is stored once. Small messages whose
 // queues keep changing are copied, because they would need a batch each.
-func (g *Gathering) shouldShare(m *message.Published) bool {
+func (g *WriteBatch) shouldShare(m *message.Published) bool {
 	if !g.hasCapacity(len(g.to), m) {
 		return true // Fits assumed that it is shared
 	}
@@ -284,7 +284,7 @@ func (g *Gathering) shouldShare(m *message.Published) bool {
 }
 
 // AddMoved adds a copy of a stored record, marked as moved, for the tail of a shard.
-func (g *Gathering) AddMoved(sh logstore.Shard, rec record.Record, ts int64, moved message.Moved) error {
+func (g *WriteBatch) AddMoved(sh logstore.Shard, rec record.Record, ts int64, moved message.Moved) error {
 	g.readLogSettings()
 	b := g.batches.builder(sh)
 	before := b.Size()
@@ -299,13 +299,13 @@ func (g *Gathering) AddMoved(sh logstore.Shard, rec record.Record, ts int64, mov
 // AddMQTT adds an MQTT message for the shard that ShardOfMQTT has chosen. If the topic is deleted
 // before the commit, Commit fails with a *logstore.UnknownShardError, so that the caller can create
 // the topic again. The error is a *topic.ImportError or that of message.Converter.AppendMQTT.
-func (g *Gathering) AddMQTT(queue *topic.Topic, sh logstore.Shard, m *message.MQTT, nowMillis int64) error {
+func (g *WriteBatch) AddMQTT(queue *topic.Topic, sh logstore.Shard, m *message.MQTT, nowMillis int64) error {
 	g.schemas.keptOut = false
 	if !g.schemas.skips && hasSchema(queue) {
 		return g.addCheckedMQTT(queue, sh, *m, nowMillis)
 	}
 	if queue.Importing {
-		convert := func(alone *Gathering, t *topic.Topic) error { return alone.AddMQTT(t, sh, m, nowMillis) }
+		convert := func(alone *WriteBatch, t *topic.Topic) error { return alone.AddMQTT(t, sh, m, nowMillis) }
 		return g.hold([]*topic.Topic{queue}, nowMillis, convert, nil)
 	}
 	g.readLogSettings()
@@ -330,7 +330,7 @@ func (g *Gathering) AddMQTT(queue *topic.Topic, sh logstore.Shard, m *message.MQ
 }
 
 // AddRecord adds a record as it is, without deduplication. The write batch must have space for it.
-func (g *Gathering) AddRecord(t *topic.Topic, sh logstore.Shard, ts int64, key, value []byte, headers []record.RecordHeader) {
+func (g *WriteBatch) AddRecord(t *topic.Topic, sh logstore.Shard, ts int64, key, value []byte, headers []record.RecordHeader) {
 	g.readLogSettings() // for the messages that follow
 	b := g.batches.builder(sh)
 	before := b.Size()
@@ -345,13 +345,13 @@ func (g *Gathering) AddRecord(t *topic.Topic, sh logstore.Shard, ts int64, key, 
 }
 
 // Len returns the number of messages.
-func (g *Gathering) Len() int { return g.messages }
+func (g *WriteBatch) Len() int { return g.messages }
 
 // Bytes returns the messages' size in the log.
-func (g *Gathering) Bytes() int { return g.bytes }
+func (g *WriteBatch) Bytes() int { return g.bytes }
 
 // Cap returns the bytes of memory that the write batch keeps for its records.
-func (g *Gathering) Cap() (n int) {
+func (g *WriteBatch) Cap() (n int) {
 	for _, b := range g.batches.list {
 		n += b.records.Cap()
 	}
@@ -359,7 +359,7 @@ func (g *Gathering) Cap() (n int) {
 }
 
 // Reset removes all messages.
-func (g *Gathering) Reset() {
+func (g *WriteBatch) Reset() {
 	g.batches.reset()
 	g.limits.reset()
 	g.overlaps.reset()
@@ -370,13 +370,13 @@ func (g *Gathering) Reset() {
 
 // AppendOps appends the operations that store the messages to those of a transaction. They are
 // valid until the write batch changes. Call ApplyCutovers first if the messages were routed.
-func (g *Gathering) AppendOps(ops []logstore.Op) ([]logstore.Op, error) {
-	g.ReportMisfits()
+func (g *WriteBatch) AppendOps(ops []logstore.Op) ([]logstore.Op, error) {
+	g.ReportViolations()
 	return g.batches.appendOps(ops)
 }
 
 // DropDeleted drops the messages for topics that were deleted since the messages were routed, and
 // reports whether there were any. Call it after a *logstore.UnknownShardError.
-func (g *Gathering) DropDeleted(s *logstore.Store) (dropped bool) {
+func (g *WriteBatch) DropDeleted(s *logstore.Store) (dropped bool) {
 	return g.batches.dropDeleted(s)
 }

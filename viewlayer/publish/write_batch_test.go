@@ -17,7 +17,7 @@ func TestAnMQTTMessageIsNotDroppedWithItsTopic(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	home, m := f.create("home", 1, nil), &message.MQTT{Topic: []byte("home/a")}
-	var g Gathering
+	var g WriteBatch
 	f.must(g.AddMQTT(home, ShardOfMQTT(home, m), m, 1))
 	f.must(f.topics.Delete(t.Context(), home))
 	if err := g.Commit(t.Context(), f.topics.Store(), logstore.Txn{}); !errors.As(err, new(*logstore.UnknownShardError)) {
@@ -40,7 +40,7 @@ func (f *fixture) stored(t *topic.Topic) (records []string) {
 func TestHeadersAreText(t *testing.T) {
 	t.Parallel()
 	f := newFixtureOn(t, logtest.New())
-	q, g := f.create("q", 1, nil), Gathering{Log: f.topics.Store()}
+	q, g := f.create("q", 1, nil), WriteBatch{Log: f.topics.Store()}
 	f.must(g.Add([]*topic.Topic{q}, &message.Published{}, 1))
 	f.must(g.AddMQTT(q, q.Shards[0], &message.MQTT{Topic: []byte("q")}, 1))
 	f.must(g.AddMoved(q.Shards[0], record.Record{}, 1, message.Moved{}))
@@ -63,7 +63,7 @@ func TestTopicsWithTheSameKeySourceShareARecord(t *testing.T) {
 		f.create("d", 1, keyedBy("json:k")), f.create("e", 1, keyedBy("routing-key")),
 	}
 	m := &message.Published{Exchange: []byte("x"), RoutingKey: []byte("r"), Body: fmt.Appendf(nil, `{"k":7}%9999s`, "")}
-	g := Gathering{Log: f.topics.Store()}
+	g := WriteBatch{Log: f.topics.Store()}
 	f.must(g.Add(to, m, 1))
 	if g.Len() != 1 || g.Bytes()/len(m.Body) != 3 {
 		t.Errorf("%d messages of %d bytes, want one with three bodies", g.Len(), g.Bytes())
@@ -80,11 +80,11 @@ func TestAMessageWhoseKeyHasNoRoomReachesNoTopic(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	to := []*topic.Topic{f.create("a", 1, nil), f.create("b", 1, keyedBy("json:k"))}
-	g := Gathering{Log: f.topics.Store()}
+	g := WriteBatch{Log: f.topics.Store()}
 	f.must(g.Add(to, &message.Published{}, 1))
-	g.bytes = GatheringMax - 250<<10
+	g.bytes = WriteBatchMax - 250<<10
 	err := g.Add(to, &message.Published{Body: fmt.Appendf(nil, `{"k":"%100000s"}`, "")}, 1)
-	if !errors.As(err, new(*FullError)) || g.Len() != 1 || g.Bytes() != GatheringMax-250<<10 {
+	if !errors.As(err, new(*FullError)) || g.Len() != 1 || g.Bytes() != WriteBatchMax-250<<10 {
 		t.Fatalf("%d messages of %d bytes: %v", g.Len(), g.Bytes(), err)
 	}
 	f.must(g.Commit(t.Context(), f.topics.Store(), logstore.Txn{}))
@@ -100,7 +100,7 @@ func TestASharedMessageThatMayBeRefusedIsAloneInItsBatch(t *testing.T) {
 	to, m := looseTopics(2), &message.Published{Body: make([]byte, shareBytes)}
 	limited := *to[0]
 	limited.Overflow = topic.RejectPublish
-	g := Gathering{Log: idleStore(t)}
+	g := WriteBatch{Log: idleStore(t)}
 	err := errors.Join(g.Add([]*topic.Topic{&limited, to[1]}, m, 1), g.Add(to, m, 1))
 	if n := g.limits.candidates[0].batch.records.Len(); err != nil || n != 1 {
 		t.Errorf("the batch has %d messages: %v", n, err)

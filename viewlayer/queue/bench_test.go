@@ -38,7 +38,7 @@ func consumeAndSettle(b *testing.B, args ...any) {
 	if _, err := v.Declare(ctx, Declaration{Namespace: "/", Name: "q", Durable: true, Arguments: table(args...)}); err != nil {
 		b.Fatal(err)
 	}
-	var g publish.Gathering
+	var g publish.WriteBatch
 	to, err := topics.Find("/", "q")
 	if err != nil {
 		b.Fatal(err)

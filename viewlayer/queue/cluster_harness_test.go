@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/polylog-broker/polylog/internal/offers"
+	"github.com/polylog-broker/polylog/internal/provisional"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/bucket"
 	"github.com/polylog-broker/polylog/logstore/logtest"
@@ -30,13 +30,13 @@ type crowd struct {
 	ends   map[string]func() // of what runs beside a node
 
 	disks map[string]*vfs.Mem
-	// rested is the timer of each rest from dealing, for the nodes that start from now on. Without it
+	// rested is the timer of each rest from dispatch on append, for the nodes that start from now on. Without it
 	// the first rest lasts for ever, and all messages are taken.
 	rested <-chan time.Time
 	// timesCooldowns gives those rests ordinary timers instead.
 	timesCooldowns bool
 	// suspect is the node that the others take for failed or slow, or nil.
-	suspect atomic.Pointer[offers.Suspect]
+	suspect atomic.Pointer[provisional.Suspect]
 	// orderOf, if set, gives each node that starts from now on its access to the order.
 	orderOf func(node string) logstore.Sequencer
 }
@@ -51,8 +51,8 @@ func newCrowd(t *testing.T, names ...string) *crowd {
 	return c
 }
 
-// dealing has the nodes that start from now on ask for dealt messages without a rest.
-func (c *crowd) dealing() *crowd {
+// dispatchOnAppend has the nodes that start from now on ask for assigned messages without a rest.
+func (c *crowd) dispatchOnAppend() *crowd {
 	rested := make(chan time.Time)
 	close(rested)
 	c.rested = rested
@@ -81,16 +81,16 @@ func (c *crowd) start(name string) *stand {
 	c.passed(s)
 	timer, rested := c.after, c.rested
 	after := func(d time.Duration) <-chan time.Time {
-		if d == dealingCooldown && !c.timesCooldowns {
+		if d == onAppendCooldown && !c.timesCooldowns {
 			return rested
 		}
 		return timer(d)
 	}
 	if s.v, err = Open(context.Background(), Options{
 		Store: store, Topics: s.topics, Router: routerOf(c.t, s.topics), Node: name, Epoch: epoch, Shared: true, Now: s.now, After: after, Go: func(f func()) { go f() }, Logger: seed.Logger(c.t.Logf),
-		Suspects: func() []offers.Suspect {
+		Suspects: func() []provisional.Suspect {
 			if s := c.suspect.Load(); s != nil && s.Node != name {
-				return []offers.Suspect{*s}
+				return []provisional.Suspect{*s}
 			}
 			return nil
 		},

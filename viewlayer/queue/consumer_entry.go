@@ -55,7 +55,7 @@ func (s consumerEntry) change(to consumerState) logstore.Txn {
 	s.state = to
 	return logstore.Txn{
 		If: []logstore.Condition{was}, Do: []logstore.Op{logstore.Put(s.key, s.value())},
-		Wait: logstore.Relaxed, MakesRoom: true, // consumers must work on a full disk
+		Wait: logstore.Relaxed, FreesSpace: true, // consumers must work on a full disk
 	}
 }
 

@@ -15,10 +15,10 @@ import (
 // Credit is how many more messages consumers would accept. Nodes exchange it as JSON.
 type Credit struct {
 	Messages int64
-	// Seat is the consumer's registration for dealing, if the log dispatches directly to it. Dealt is
-	// the number of those messages that the consumer's node has received.
-	Seat  []byte `json:",omitempty"`
-	Dealt int64  `json:",omitempty"`
+	// Registration is the consumer's registration for dispatch on append, if the log dispatches
+	// directly to it. Assigned is the number of those messages that the consumer's node has received.
+	Registration []byte `json:"Seat,omitempty"`
+	Assigned     int64  `json:"Dealt,omitempty"`
 }
 
 // Demand returns the ready messages, the credit of this node's consumers, and the other nodes that
@@ -56,32 +56,33 @@ func (v *View) Credit(ctx context.Context, id topic.ID) ([]Credit, error) {
 	return q.localCredit(), nil
 }
 
-// localCredit returns one entry with the total credit of the consumers not registered for dealing,
-// and then one entry per registered consumer with credit. The caller holds the taking lock.
+// localCredit returns one entry with the total credit of the consumers not registered for dispatch
+// on append, and then one entry per registered consumer with credit. The caller holds the taking
+// lock.
 func (q *Queue) localCredit() []Credit {
 	all, consumers := make([]Credit, 1), q.localConsumers()
 	for _, c := range consumers[:countAtLeast(consumers, 0)] {
 		if c.Describe().Waiting {
 			continue
 		}
-		if n := int64(c.credit()); c.dealRegistration == nil {
+		if n := int64(c.credit()); c.onAppendRegistration == nil {
 			all[0].Messages += n
 		} else if n > 0 {
-			all = append(all, Credit{Messages: n, Seat: []byte(c.reg.key), Dealt: c.dealRegistration.Fetched()})
+			all = append(all, Credit{Messages: n, Registration: []byte(c.reg.key), Assigned: c.onAppendRegistration.Fetched()})
 		}
 	}
 	return all
 }
 
-// Unspent sums a node's credit, minus the messages that the log has dealt to that node and that the
-// node had not seen yet.
+// Unspent sums a node's credit, minus the messages that the log has assigned to that node and that
+// the node had not seen yet.
 func (q *Queue) Unspent(credit []Credit) (n int64) {
 	for _, c := range credit {
-		var dealt int64
-		if c.Seat != nil {
-			dealt, _, _ = q.v.store.LookAt(logstore.Seat{Shard: q.t.Shards[0], Name: string(c.Seat)})
+		var assigned int64
+		if c.Registration != nil {
+			assigned, _, _ = q.v.store.LookAt(logstore.Registration{Shard: q.t.Shards[0], Name: string(c.Registration)})
 		}
-		n += max(c.Messages-max(dealt-c.Dealt, 0), 0)
+		n += max(c.Messages-max(assigned-c.Assigned, 0), 0)
 	}
 	return n
 }

@@ -2,12 +2,12 @@ package queue
 
 import "testing"
 
-func TestCreditExcludesDealtMessagesThatTheNodeHasNotSeen(t *testing.T) {
+func TestCreditExcludesAssignedMessagesThatTheNodeHasNotSeen(t *testing.T) {
 	t.Parallel()
-	d := newDealt(t)
-	p, leader := d.dealRegistration("b", 10), d.first.find("q")
+	d := newAssigned(t)
+	p, leader := d.onAppendRegistration("b", 10), d.first.find("q")
 	var reports [][]Credit
-	p.whileDealtTo(func() {
+	p.whileAssignedTo(func() {
 		d.send(3)
 		reports = append(reports, p.c.q.localCredit())
 	})

@@ -184,7 +184,7 @@ func (c *cutoverRun) cut(ctx context.Context) (err error) {
 		return c.planOffsets(&txn)
 	}
 	for _, other := range c.queues[1:] { // MarkMoved does the same for the first queue
-		if _, err := v.topics.MakeLasting(ctx, other.topic); err != nil {
+		if _, err := v.topics.MakePermanent(ctx, other.topic); err != nil {
 			return err
 		}
 	}
@@ -241,8 +241,8 @@ func (c *cutoverRun) check(ctx context.Context, txn *logstore.Txn) error {
 		if err := c.checkQueue(ctx, each.q, each.topic, txn); err != nil {
 			return err
 		}
-		if obstacle := v.obstacleToCutover(each.topic, c.topics, &c.Cutover); obstacle != "" {
-			return each.q.refuseMove("cannot be cut over, because " + obstacle + "; a move without -topics avoids that")
+		if blocker := v.blockerToCutover(each.topic, c.topics, &c.Cutover); blocker != "" {
+			return each.q.refuseMove("cannot be cut over, because " + blocker + "; a move without -topics avoids that")
 		}
 		if err := c.checkOtherReaders(each.q, each.topic); err != nil {
 			return err

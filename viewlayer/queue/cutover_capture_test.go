@@ -139,7 +139,7 @@ func TestCaptureKeysCanExcludeADelayQueue(t *testing.T) {
 func (s *stand) emitCaptured(x, key string) {
 	to := exchange.Route{Publisher: access.Unrestricted("", "/")}
 	s.check(s.v.router.Route("/", &message.Published{Exchange: []byte(x), RoutingKey: []byte(key), Body: []byte(key)}, &to))
-	g := &publish.Gathering{Log: s.store, Gate: s.v}
+	g := &publish.WriteBatch{Log: s.store, Gate: s.v}
 	s.check(g.AddCaptured(to.Queues, to.Captures, &to.Message, s.clock.Load()))
 	s.storeEvents(g)
 }

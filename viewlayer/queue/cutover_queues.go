@@ -111,7 +111,7 @@ func (all cutQueues) warnings(about func(*topic.Topic) []string) (warnings []str
 // queue and a topic. fenced adds the removal of the fences to txn, so commit must commit txn.
 func (all cutQueues) fenced(ctx context.Context, txn *logstore.Txn, done *Moved, commit func() error) error {
 	v := all[0].q.v
-	token, raise, lower := v.uniqueValue(), logstore.Txn{MakesRoom: true}, logstore.Txn{}
+	token, raise, lower := v.uniqueValue(), logstore.Txn{FreesSpace: true}, logstore.Txn{}
 	for _, c := range all {
 		fence := cutoverOf(c.topic)
 		if err := fence.AwaitFence(ctx, v.store); err != nil {

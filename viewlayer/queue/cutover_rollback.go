@@ -131,7 +131,7 @@ type chunk struct {
 	marks  map[topic.ID]string // set for the last chunk, before it reads
 
 	targets  []copyTarget // one for each queue
-	messages publish.Gathering
+	messages publish.WriteBatch
 	dedupIDs int
 	bytes    int
 
@@ -157,7 +157,7 @@ func (t *copyTarget) hasCapacity(size int) bool {
 
 func (r *rollback) newChunk(ctx context.Context) (c *chunk, err error) {
 	q, v := r.q, r.q.v
-	c = &chunk{rollback: r, messages: publish.Gathering{Log: v.store, Gate: v, Holds: true}, report: r.reported.clone()}
+	c = &chunk{rollback: r, messages: publish.WriteBatch{Log: v.store, Gate: v, Holds: true}, report: r.reported.clone()}
 	if c.queues, err = q.loadCutover(ctx, &r.Cutover, &c.txn); err != nil {
 		return nil, err
 	}

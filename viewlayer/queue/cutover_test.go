@@ -59,9 +59,9 @@ func (s *stand) topicNamed(name string) *topic.Topic {
 	return t
 }
 
-func (s *stand) routeEvents(bodies ...string) *publish.Gathering {
+func (s *stand) routeEvents(bodies ...string) *publish.WriteBatch {
 	s.v.router.Refresh()
-	g := &publish.Gathering{Log: s.store, Gate: s.v}
+	g := &publish.WriteBatch{Log: s.store, Gate: s.v}
 	for _, body := range bodies {
 		var to exchange.Route
 		s.check(s.v.router.Route("/", &message.Published{Exchange: []byte("amq.direct"), RoutingKey: []byte(body[:1]), Body: []byte(body)}, &to))
@@ -70,7 +70,7 @@ func (s *stand) routeEvents(bodies ...string) *publish.Gathering {
 	return g
 }
 
-func (s *stand) storeEvents(g *publish.Gathering) {
+func (s *stand) storeEvents(g *publish.WriteBatch) {
 	s.t.Helper()
 	s.check(g.Store(s.t.Context(), s.store, publish.Plan{OnRefusal: publish.StoreNone.Always}))
 }
@@ -401,9 +401,9 @@ func openCutoverRacer(t *testing.T, store *logstore.Store, name string) racetest
 		"rollback":              func([]string) any { return s.rollBack(toTopicA) },
 		"send":                  func(words []string) any { s.publish(words[0], words[1]); return nil },
 		"hold":                  func([]string) any { return r.takeOne(s.find("retry"), false) },
-		"reject-in-transaction": func([]string) any { return r.worker.Commit(r.ctx, nil, r.leases, new(publish.Gathering)) },
+		"reject-in-transaction": func([]string) any { return r.worker.Commit(r.ctx, nil, r.leases, new(publish.WriteBatch)) },
 		"overflow": func([]string) any { // the publisher cannot be told, so the dead letter is in its transaction
-			g := publish.Gathering{Log: store, Gate: r.v, Keeps: true}
+			g := publish.WriteBatch{Log: store, Gate: r.v, Keeps: true}
 			s.check(g.Add([]*topic.Topic{s.topicNamed("retry")}, &message.Published{Body: []byte("a1")}, s.clock.Load()))
 			return g.Commit(r.ctx, store, logstore.Txn{})
 		},
@@ -444,7 +444,7 @@ func TestOmittedDeadLetterLeavesRoomForTheNext(t *testing.T) {
 		s.emitCaptured("amq.fanout", "b")
 		h := s.holder("worker")
 		rejected := []Lease{s.get("retry", h).lease, s.get("retry", h).lease}
-		s.check(h.Commit(s.t.Context(), nil, rejected, new(publish.Gathering)))
+		s.check(h.Commit(s.t.Context(), nil, rejected, new(publish.WriteBatch)))
 		s.expectUnread("a")
 		s.expectInOrder("q", "b")
 	}, "x-max-length", 1, "x-overflow", "reject-publish")

@@ -81,7 +81,7 @@ func (r *reaper) stalls(ctx context.Context) error {
 func (v *View) changeStalledKeys(ctx context.Context, ops []logstore.Op) error {
 	const atOnce = 64 // a full disk accepts only small transactions
 	for some := range slices.Chunk(ops, atOnce) {
-		if _, err := v.store.Commit(ctx, logstore.Txn{Do: some, Wait: logstore.Relaxed, MakesRoom: true}); err != nil {
+		if _, err := v.store.Commit(ctx, logstore.Txn{Do: some, Wait: logstore.Relaxed, FreesSpace: true}); err != nil {
 			return fmt.Errorf("recording which queues have stalled dead letters: %w", err)
 		}
 	}

@@ -111,7 +111,7 @@ func TestAtLeastOnceKeepsDeadLettersUntilTheTargetTakesThem(t *testing.T) {
 	s.declare("dead", "x-max-length", 2, "x-overflow", "reject-publish")
 	for i, want := range [][]string{{"a", "b"}, {"c", "d"}} {
 		s.expireAfter(e, parkedPause)
-		if parked := s.v.Figures().Parked; parked != int64(3-2*i) {
+		if parked := s.v.Stats().Parked; parked != int64(3-2*i) {
 			t.Errorf("%d letters are parked after round %d", parked, i)
 		}
 		s.expectAll("dead", want...)

@@ -21,7 +21,7 @@ type deadLetterWriter struct {
 	writer      message.LetterWriter
 	deadLetter  message.Published
 	route       exchange.Route
-	deadLetters publish.Gathering
+	deadLetters publish.WriteBatch
 	fills       map[topic.ID]*fill // of the targets that refuse messages when they are full
 	refusals    refusals
 
@@ -46,7 +46,7 @@ type deadLetterState struct {
 func (d *deadLetterState) openWriter() *deadLetterWriter {
 	p, _ := d.writers.Get().(*deadLetterWriter)
 	if p == nil {
-		p = &deadLetterWriter{v: d.v, deadLetters: publish.Gathering{Log: d.v.store, Holds: true}, fills: map[topic.ID]*fill{}}
+		p = &deadLetterWriter{v: d.v, deadLetters: publish.WriteBatch{Log: d.v.store, Holds: true}, fills: map[topic.ID]*fill{}}
 		p.undelivered, p.origins = map[string]*topic.Topic{}, map[topic.ID]string{}
 	}
 	p.now, p.caughtUp = d.v.now().UnixMilli(), !d.v.clustered

@@ -49,9 +49,9 @@ func (v *View) DeclareManaged(ctx context.Context, d Declaration) error {
 		}
 		key := ofTopic(managedPrefix, t.ID)
 		txn := logstore.Txn{
-			If:        []logstore.Condition{t.Unchanged(), logstore.KeyAbsent(key)},
-			Do:        []logstore.Op{logstore.Put(key, d.Arguments.Bytes())},
-			MakesRoom: true, // a redeclaration must work on a full disk
+			If:         []logstore.Condition{t.Unchanged(), logstore.KeyAbsent(key)},
+			Do:         []logstore.Op{logstore.Put(key, d.Arguments.Bytes())},
+			FreesSpace: true, // a redeclaration must work on a full disk
 		}
 		if d.Arguments.IsEmpty() { // the response is the same without the key
 			txn.Wait = logstore.Relaxed

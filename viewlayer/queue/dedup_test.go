@@ -25,9 +25,9 @@ func (s *stand) publishIDsThrough(gate publish.Gate, queue, words string) {
 	s.check(s.gatherIDs(gate, queue, words).Commit(s.t.Context(), s.store, logstore.Txn{}))
 }
 
-func (s *stand) gatherIDs(gate publish.Gate, queue, words string) *publish.Gathering {
+func (s *stand) gatherIDs(gate publish.Gate, queue, words string) *publish.WriteBatch {
 	s.t.Helper()
-	g, now := &publish.Gathering{Gate: gate}, s.clock.Add(1)
+	g, now := &publish.WriteBatch{Gate: gate}, s.clock.Add(1)
 	for id := range strings.FieldsSeq(words) {
 		properties, err := (&message.Properties{Flags: message.FlagMessageID, MessageID: []byte(id)}).AppendTo(nil)
 		s.check(err)

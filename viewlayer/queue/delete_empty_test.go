@@ -13,7 +13,7 @@ import (
 
 // asker starts a node that calls waits whenever it has sent a recall. The recall then runs out at
 // once.
-func (d *dealt) asker(name string, waits func()) *stand {
+func (d *assigned) asker(name string, waits func()) *stand {
 	d.after = func(wait time.Duration) <-chan time.Time {
 		if wait == recallWait {
 			waits()
@@ -43,14 +43,14 @@ func (s *stand) expectNotEmpty(reason string) {
 
 func TestAWithdrawnRecallAnswersNoOther(t *testing.T) {
 	t.Parallel()
-	d := newDealt(t)
+	d := newAssigned(t)
 	const reason = "2 claimed by node 'b'"
 	quick := d.asker("quick", func() {})
 	slow := d.asker("slow", func() {
 		quick.expectNotEmpty(reason)
 		d.passed(d.nodes["slow"])
 	})
-	d.dealRegistration("b", 10).whileDealtTo(func() {
+	d.onAppendRegistration("b", 10).whileAssignedTo(func() {
 		d.send(2)
 		slow.expectNotEmpty(reason)
 		if n := slow.store.Count(recallPrefix); n > 0 {
@@ -62,27 +62,27 @@ func TestAWithdrawnRecallAnswersNoOther(t *testing.T) {
 func TestTheSlowerOfTwoDeletionsIsNoError(t *testing.T) {
 	t.Parallel()
 	for _, ifEmpty := range []bool{true, false} {
-		d := newDealt(t)
+		d := newAssigned(t)
 		deleteOn := func(s *stand) {
 			_, err := s.v.Delete(t.Context(), "/", "q", "", false, ifEmpty)
 			s.check(err)
 		}
-		d.dealRegistration("b", 10)
+		d.onAppendRegistration("b", 10)
 		quick := d.asker("quick", func() {})
 		deleteOn(d.asker("slow", func() { deleteOn(quick) }))
 	}
 }
 
-func TestAnAnswerDoesNotCoverWhatIsDealtLater(t *testing.T) {
+func TestAnAnswerDoesNotCoverWhatIsAssignedLater(t *testing.T) {
 	t.Parallel()
-	d := newDealt(t)
-	p := d.dealRegistration("b", 10)
+	d := newAssigned(t)
+	p := d.onAppendRegistration("b", 10)
 	s := d.asker("d", func() {
 		if s := d.nodes["d"]; d.sent == 0 {
 			seed.Await(t, "the answer", func() bool { return s.store.Count(recallPrefix) == 0 })
 			p.awaitRequest()
 			p.deafen()
-			p.whileDealtTo(func() {
+			p.whileAssignedTo(func() {
 				d.kill("b")
 				d.send(1)
 			})
@@ -94,8 +94,8 @@ func TestAnAnswerDoesNotCoverWhatIsDealtLater(t *testing.T) {
 
 func TestAClaimThatReturnsDuringTheCountIsOwed(t *testing.T) {
 	t.Parallel()
-	d := newDealt(t)
-	d.dealRegistration("b", 10).deal(2)
+	d := newAssigned(t)
+	d.onAppendRegistration("b", 10).assign(2)
 	d.ends["a"]() // it has not read the return when it counts
 	d.first.check(d.nodes["c"].v.Reap(t.Context(), d.dead(d.kill("b"))))
 	d.passed(d.first)
@@ -107,11 +107,11 @@ func TestAClaimThatReturnsDuringTheCountIsOwed(t *testing.T) {
 func TestIfEmptyIsRefusedBesideASteadyFlow(t *testing.T) {
 	t.Parallel()
 	for _, messages := range []int{arrivalsMax - 1, 10 * arrivalsMax} {
-		d := dealtOn(newCrowd(t).dealing().without(recallWait))
-		p := d.dealRegistration("b", 100)
+		d := assignedOn(newCrowd(t).dispatchOnAppend().without(recallWait))
+		p := d.onAppendRegistration("b", 100)
 		d.first.beforeEachDeletion(func() {
 			if d.sent < messages {
-				p.deal(1)
+				p.assign(1)
 				p.ack(p.receive(1)...)
 			}
 		})
@@ -125,7 +125,7 @@ func TestIfEmptyIsRefusedBesideASteadyFlow(t *testing.T) {
 
 func TestAMessageWithANewPriorityStopsIfEmpty(t *testing.T) {
 	t.Parallel()
-	s := newDealt(t, argType, "quorum").first
+	s := newAssigned(t, argType, "quorum").first
 	s.beforeEachDeletion(func() { s.check(s.publishWithPriority(s.find("q").Topic(), 9, "urgent")) })
 	s.expectNotEmpty("")
 }
@@ -133,9 +133,9 @@ func TestAMessageWithANewPriorityStopsIfEmpty(t *testing.T) {
 // On a full disk a dead node's consumers are removed although its claims cannot return.
 func TestClaimsThatOutlastTheirConsumersStopIfEmpty(t *testing.T) {
 	t.Parallel()
-	d := newDealt(t)
-	p := d.dealRegistration("b", 10)
-	p.deal(2)
+	d := newAssigned(t)
+	p := d.onAppendRegistration("b", 10)
+	p.assign(2)
 	d.kill("b")
 	d.first.commitOps(logstore.Remove(p.c.reg.key))
 	d.asker("d", func() {}).expectNotEmpty("2 claimed by node 'b'")
@@ -143,7 +143,7 @@ func TestClaimsThatOutlastTheirConsumersStopIfEmpty(t *testing.T) {
 
 func TestAnAbandonedRecallGoesWithItsQueue(t *testing.T) {
 	t.Parallel()
-	s := newDealt(t).first
+	s := newAssigned(t).first
 	s.commitOps(logstore.Put(ofTopic(recallPrefix, s.find("q").t.ID)+"dead"+recallSeparator+"1", []byte("1")))
 	if _, err := s.v.Delete(t.Context(), "/", "q", "", false, false); err != nil || s.store.Count(recallPrefix) > 0 {
 		t.Errorf("%d recalls are left; error %v", s.store.Count(recallPrefix), err)

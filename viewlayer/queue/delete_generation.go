@@ -126,7 +126,7 @@ func (g generations) skipLate(ctx context.Context, t *topic.Topic) error {
 		}
 	}
 	if !slices.Equal(first, after) {
-		_, err = v.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Do: g.moveCursors(t, after), MakesRoom: true})
+		_, err = v.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Do: g.moveCursors(t, after), FreesSpace: true})
 	}
 	return err
 }

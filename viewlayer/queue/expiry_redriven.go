@@ -55,7 +55,7 @@ func (x *expiry) keepsRedriven(ctx context.Context, w *watch) (bool, error) {
 		}
 	}
 	_, err := x.v.store.Commit(ctx, logstore.Txn{
-		If: []logstore.Condition{logstore.KeyIs(key, value)}, Do: []logstore.Op{logstore.Remove(key)}, Wait: logstore.Relaxed, MakesRoom: true,
+		If: []logstore.Condition{logstore.KeyIs(key, value)}, Do: []logstore.Op{logstore.Remove(key)}, Wait: logstore.Relaxed, FreesSpace: true,
 	})
 	if isOvertaken(err) {
 		return true, nil

@@ -60,7 +60,7 @@ func TestAUseOnAnyNodeKeepsAQueue(t *testing.T) {
 			a.expireAfter(e, 1)
 			a.expectQueue("q", false)
 			a.expectNoUseKeys()
-			if n := a.v.Figures().ExpiredQueues; n != 1 {
+			if n := a.v.Stats().ExpiredQueues; n != 1 {
 				t.Errorf("%d queues expired", n)
 			}
 		})

@@ -30,7 +30,7 @@ func (h *featureHistory) startDelays() {
 }
 
 func (h *featureHistory) publishDelayed() {
-	g := publish.Gathering{Gate: h.v}
+	g := publish.WriteBatch{Gate: h.v}
 	for range 1 + h.r.IntN(4) {
 		x, p := h.newMessage()
 		ms := 1 + h.r.IntN(3000)

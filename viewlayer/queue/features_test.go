@@ -104,7 +104,7 @@ func (h *featureHistory) step() {
 	after := h.m.places()
 	h.expectPlaces(h.store, after)
 	h.expectWaiting(int64(len(h.m.ready())), int64(len(h.m.in(stageDelayed))))
-	if n := h.delays.Figures().Waiting; n != int64(len(h.m.scheduled)) {
+	if n := h.delays.Stats().Waiting; n != int64(len(h.m.scheduled)) {
 		h.t.Fatalf("the delayed exchange holds %d messages, want %d", n, len(h.m.scheduled))
 	}
 	for disk := range h.copies.Range {
@@ -206,8 +206,8 @@ func (h *featureHistory) newMessage() (*featureMessage, message.Properties) {
 }
 
 // collect makes n messages for the queue.
-func (h *featureHistory) collect(n int) (g *publish.Gathering, xs []*featureMessage) {
-	g = &publish.Gathering{Gate: h.v}
+func (h *featureHistory) collect(n int) (g *publish.WriteBatch, xs []*featureMessage) {
+	g = &publish.WriteBatch{Gate: h.v}
 	for range n {
 		x, p := h.newMessage()
 		properties, err := p.AppendTo(nil)

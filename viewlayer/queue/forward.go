@@ -15,7 +15,7 @@ import (
 
 // CommitPlan is like Commit, but takes a publish.Plan. An operation on a topic needs the condition
 // that the topic exists.
-func (h *Holder) CommitPlan(ctx context.Context, settled []Lease, published *publish.Gathering, plan publish.Plan) error {
+func (h *Holder) CommitPlan(ctx context.Context, settled []Lease, published *publish.WriteBatch, plan publish.Plan) error {
 	return h.commitPlan(ctx, settled, &settlement{}, published, plan)
 }
 
@@ -24,7 +24,7 @@ func (h *Holder) CommitPlan(ctx context.Context, settled []Lease, published *pub
 // an error rather than dropping a message that it cannot keep.
 func (v *View) Keeping(ctx context.Context, namespace string, m *message.Published, u message.Undelivered) (txn logstore.Txn, err error) {
 	// The returned operations reference the writer's memory, so it must not come from the pool.
-	p := &deadLetterWriter{v: v, now: v.now().UnixMilli(), deadLetters: publish.Gathering{Log: v.store}, undelivered: map[string]*topic.Topic{}, origins: map[topic.ID]string{}}
+	p := &deadLetterWriter{v: v, now: v.now().UnixMilli(), deadLetters: publish.WriteBatch{Log: v.store}, undelivered: map[string]*topic.Topic{}, origins: map[topic.ID]string{}}
 	switch f, err := p.keep(ctx, kept{Undelivered: u, namespace: namespace, otherwise: fateNotKept}, m); {
 	case err != nil:
 		return txn, err

@@ -43,7 +43,7 @@ func TestFullDiskCanBeDrained(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var g publish.Gathering
+	var g publish.WriteBatch
 	publish := func() error {
 		g.Reset()
 		if err := g.Add([]*topic.Topic{to}, &message.Published{RoutingKey: []byte("q"), Body: bytes.Repeat([]byte("x"), 1000)}, 1); err != nil {
@@ -96,7 +96,7 @@ func TestFullDiskCanBeDrained(t *testing.T) {
 	insist("publishing when there is room again", publish)
 }
 
-// Each of these requeues writes more than a MakesRoom transaction may.
+// Each of these requeues writes more than a FreesSpace transaction may.
 func TestDiskAlarmLetsManyClaimsBeRequeued(t *testing.T) {
 	t.Parallel()
 	const queues = 500
@@ -115,7 +115,7 @@ func TestDiskAlarmLetsManyClaimsBeRequeued(t *testing.T) {
 				s.get(fmt.Sprint(i), h)
 			}
 			disk.SetCapacity(64 << 20)
-			for !s.store.Room().Alarm {
+			for !s.store.FreeSpace().Alarm {
 				time.Sleep(time.Second)
 			}
 			requeue(s, h)

@@ -96,7 +96,7 @@ func (s *stand) declare(name string, args ...any) {
 // publish appends messages with these bodies, in one transaction each.
 func (s *stand) publish(queue string, bodies ...string) {
 	s.t.Helper()
-	var g publish.Gathering
+	var g publish.WriteBatch
 	for _, b := range bodies {
 		to, err := s.topics.Find("/", queue)
 		if err != nil {

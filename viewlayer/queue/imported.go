@@ -6,9 +6,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// RoomForImport returns how many more messages a reject-publish queue accepts. For a byte limit, it
-// estimates this from the average message size.
-func (v *View) RoomForImport(ctx context.Context, t *topic.Topic) (messages int64, isLimited bool, err error) {
+// CapacityForImport returns how many more messages a reject-publish queue accepts. For a byte
+// limit, it estimates this from the average message size.
+func (v *View) CapacityForImport(ctx context.Context, t *topic.Topic) (messages int64, isLimited bool, err error) {
 	if t.Overflow != topic.RejectPublish {
 		return 0, false, nil
 	}

@@ -62,7 +62,7 @@ func (v *View) Renew(ctx context.Context, t *topic.Topic) (expires time.Duration
 	_, err = v.store.Commit(ctx, logstore.Txn{
 		If:   []logstore.Condition{t.Exists(), logstore.KeyUnchanged(key, last)},
 		Do:   []logstore.Op{logstore.Put(key, slices.Concat([]byte{renewalMark}, clientsUse(last), v.uniqueValue()))},
-		Wait: logstore.Relaxed, MakesRoom: true, // a full disk must not make the queue expire
+		Wait: logstore.Relaxed, FreesSpace: true, // a full disk must not make the queue expire
 	})
 	if errors.Is(err, logstore.ErrConflict) { // another use has renewed the queue, unless it is deleted
 		if _, err = v.topics.FindID(t.ID); err != nil {

@@ -58,7 +58,7 @@ func (w *entryWriter) commit(ctx context.Context, v *View, txn logstore.Txn) (lo
 func (p *pendingRequeue) abort() {
 	v, id := p.q.v, p.q.t.ID
 	v.requeuing.add(id, -1)
-	if v.clustered { // the dispatcher may be waiting to enable dealing
+	if v.clustered { // the dispatcher may be waiting to enable dispatch on append
 		v.nudge(id)
 	}
 }

@@ -26,14 +26,15 @@ func (w *entryWriter) Reset() {
 // Len returns the number of records, which is the next record's index in the batch.
 func (w *entryWriter) Len() int { return w.records.Len() }
 
-// appendOps appends the operations that store the batch. They also disable dealing for each queue
-// with requeued messages, or the log would deal newer messages first (take_dealing_config.go).
+// appendOps appends the operations that store the batch. They also disable dispatch on append for
+// each queue with requeued messages, or the log would assign newer messages first
+// (take_onappend_config.go).
 func (w *entryWriter) appendOps(ops []logstore.Op, index logstore.Shard) ([]logstore.Op, error) {
 	if w.Len() == 0 {
 		return ops, nil
 	}
 	for _, q := range w.requeuing {
-		ops = q.disableDealing(ops)
+		ops = q.disableOnAppend(ops)
 	}
 	op, err := w.records.Op(index)
 	return append(ops, op), err

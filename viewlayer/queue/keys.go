@@ -26,7 +26,7 @@ import "github.com/polylog-broker/polylog/viewlayer/topic"
 //	fence/<topic id>         changes to stop the range claims in flight (take_range.go)
 //	rotation/<topic id>      the node that took last, while several have consumers (node_rotation.go)
 //	recall/<topic id><node>...  asks the node to requeue its preclaimed messages (take_recall.go)
-//	deal/...                 the dispatch config, and each consumer's registration (take_dealing.go)
+//	deal/...                 the dispatch config, and each consumer's registration (take_onappend.go)
 //	share/<topic id><group>  the id of a share, which stands for the topic's id in the keys above
 //	share-began/<share id>   the share's start offsets, in case its topic is adopted (share_carry.go)
 //	share-closing/<share id> an adoption is reading the share's progress (share_closing.go)

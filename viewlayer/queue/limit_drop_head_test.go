@@ -17,9 +17,9 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// offer publishes messages in one transaction through the gate, and returns how many were refused.
+// provisional claim publishes messages in one transaction through the gate, and returns how many were refused.
 func (s *stand) offer(queue string, bodies ...string) int {
-	g, to := publish.Gathering{Gate: s.v}, []*topic.Topic{s.find(queue).Topic()}
+	g, to := publish.WriteBatch{Gate: s.v}, []*topic.Topic{s.find(queue).Topic()}
 	for _, body := range bodies {
 		s.check(g.Add(to, &message.Published{Body: []byte(body)}, s.clock.Load()))
 	}

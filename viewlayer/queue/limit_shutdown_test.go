@@ -15,7 +15,7 @@ import (
 func TestAShutdownAfterStoringHasAnUnknownOutcome(t *testing.T) {
 	s := newStand(t)
 	s.declare("q", "x-max-length", 5, "x-overflow", "reject-publish")
-	g := &publish.Gathering{Log: s.store, Gate: s.v}
+	g := &publish.WriteBatch{Log: s.store, Gate: s.v}
 	s.check(g.Add([]*topic.Topic{s.find("q").Topic()}, &message.Published{RoutingKey: []byte("q"), Properties: []byte{0x10, 0, 2}}, 1))
 	err := g.Store(t.Context(), s.store, publish.Plan{Commit: func(txn logstore.Txn) error {
 		_, err := s.store.Commit(t.Context(), txn)

@@ -202,7 +202,7 @@ func runHistory(t *testing.T, r *rand.Rand, steps int) {
 				s.check(holders[i].Close(ctx, ConnectionLost))
 				holders[i] = s.holder(fmt.Sprint("holder ", i))
 			}
-			if f := old.Figures(); f.Out != 0 {
+			if f := old.Stats(); f.Out != 0 {
 				t.Logf("the old process still counts %d messages out", f.Out)
 			}
 		default:

@@ -141,7 +141,7 @@ func (m *moves) followGroup(ctx context.Context, t *topic.Topic) error {
 	if err != nil || len(txn.Do) == 0 {
 		return err
 	}
-	txn.If, txn.Wait, txn.MakesRoom = append(txn.If, t.Unchanged()), logstore.Relaxed, true
+	txn.If, txn.Wait, txn.FreesSpace = append(txn.If, t.Unchanged()), logstore.Relaxed, true
 	passed := m.v.countBefore(t, offsets)
 	if _, err = m.v.store.Commit(ctx, txn); errors.Is(err, logstore.ErrConflict) {
 		return nil // a concurrent call succeeded first, or the queue has moved back
@@ -178,7 +178,7 @@ func (m *moves) restoreOffsets(ctx context.Context, t *topic.Topic) error {
 	if err != nil {
 		return nil // a share group now has this name, and needs no offsets
 	}
-	txn.If, txn.MakesRoom = append(append(txn.If, unchanged...), unread, t.Unchanged()), true
+	txn.If, txn.FreesSpace = append(append(txn.If, unchanged...), unread, t.Unchanged()), true
 	if _, err = m.v.store.Commit(ctx, txn); errors.Is(err, logstore.ErrConflict) {
 		return nil
 	} else if err == nil {

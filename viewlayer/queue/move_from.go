@@ -42,8 +42,8 @@ func (q *Queue) tryTakeOver(ctx context.Context, m Move, p pause, t *topic.Topic
 	if err := q.checkTakeOver(p, t); err != nil {
 		return Moved{}, err
 	}
-	obstacle := v.moves.obstacleToAdoption(t)
-	next, err := v.topics.ForWorkers(t, obstacle == "")
+	blocker := v.moves.blockerToAdoption(t)
+	next, err := v.topics.ForWorkers(t, blocker == "")
 	if err != nil {
 		return Moved{}, err
 	}
@@ -52,7 +52,7 @@ func (q *Queue) tryTakeOver(ctx context.Context, m Move, p pause, t *topic.Topic
 		return Moved{}, err
 	}
 	done.TakenOver = true
-	done.Warnings = append(done.Warnings, takeOverWarnings(t, done.Partitions, obstacle)...)
+	done.Warnings = append(done.Warnings, takeOverWarnings(t, done.Partitions, blocker)...)
 	var passed int64
 	if t.IsQueue() {
 		if passed = v.countBefore(t, offsets); passed > 0 {
@@ -110,8 +110,8 @@ func (q *Queue) checkTakeOver(p pause, t *topic.Topic) error {
 	return nil
 }
 
-// obstacleToAdoption says why a topic must not become a queue, or returns "".
-func (m *moves) obstacleToAdoption(t *topic.Topic) string {
+// blockerToAdoption says why a topic must not become a queue, or returns "".
+func (m *moves) blockerToAdoption(t *topic.Topic) string {
 	switch {
 	case t.Compacts():
 		return "it is compacted"
@@ -127,7 +127,7 @@ func (m *moves) obstacleToAdoption(t *topic.Topic) string {
 
 // takeOverWarnings warns about partitions in which AMQP consumers do not start at the group's
 // offset, and says whether the topic can become a queue.
-func takeOverWarnings(t *topic.Topic, parts []MovedPartition, obstacle string) (warnings []string) {
+func takeOverWarnings(t *topic.Topic, parts []MovedPartition, blocker string) (warnings []string) {
 	var uncommitted, further int
 	for _, p := range parts {
 		if p.Previous < 0 && p.Waiting > 0 {
@@ -144,8 +144,8 @@ func takeOverWarnings(t *topic.Topic, parts []MovedPartition, obstacle string) (
 	}
 	switch {
 	case t.IsQueue():
-	case obstacle != "":
-		warnings = append(warnings, "the topic cannot become a queue, so its workers have no delayed retries or dead letters: "+obstacle)
+	case blocker != "":
+		warnings = append(warnings, "the topic cannot become a queue, so its workers have no delayed retries or dead letters: "+blocker)
 	default:
 		warnings = append(warnings, "the next declaration makes the topic a queue with that declaration's arguments; "+
 			"producers then need write permission on that queue")

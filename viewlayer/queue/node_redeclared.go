@@ -60,9 +60,9 @@ func (v *View) noteRedeclared(ctx context.Context, t *topic.Topic) error {
 		list = append(binary.AppendUvarint(list, uint64(len(value))), value...)
 	}
 	_, err = v.store.Commit(ctx, logstore.Txn{
-		If:        []logstore.Condition{logstore.KeyIs(boundKey, first), unchanged},
-		Do:        []logstore.Op{logstore.Put(ofTopic(redeclaredPrefix, t.ID), list)},
-		MakesRoom: true, // consumers must be able to redeclare on a full disk
+		If:         []logstore.Condition{logstore.KeyIs(boundKey, first), unchanged},
+		Do:         []logstore.Op{logstore.Put(ofTopic(redeclaredPrefix, t.ID), list)},
+		FreesSpace: true, // consumers must be able to redeclare on a full disk
 	})
 	return err
 }

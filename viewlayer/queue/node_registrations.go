@@ -8,17 +8,17 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// The log keeps dispatching to a registered consumer even if its node is dead (take_dealing.go).
+// The log keeps dispatching to a registered consumer even if its node is dead (take_onappend.go).
 // This file withdraws the requests of such nodes.
 
-// Suspend withdraws the requests of unresponsive nodes, and requeues the messages that were dealt
-// to failed or lagging nodes and not delivered. Any node may do so at any time, because a healthy
-// node asks again. Call it several times a second while the store is available. A longer gap counts
-// as a stall of this node, and costs the next delivery a round trip.
+// Suspend withdraws the requests of unresponsive nodes, and requeues the messages that were
+// assigned to failed or lagging nodes and not delivered. Any node may do so at any time, because a
+// healthy node asks again. Call it several times a second while the store is available. A longer
+// gap counts as a stall of this node, and costs the next delivery a round trip.
 func (v *View) Suspend(ctx context.Context, silent func() (nodes []string)) error {
 	v.gate.Tick(v.now())
 	var nodes []string
-	if v.store.HasDesks() {
+	if v.store.HasDispatchConfigs() {
 		nodes = silent()
 	}
 	// A lagging node must not renew its requests. Other nodes withdraw them faster than it could.
@@ -29,14 +29,14 @@ func (v *View) Suspend(ctx context.Context, silent func() (nodes []string)) erro
 			return err
 		}
 	}
-	return v.revokeOffers(ctx)
+	return v.revokeProvisional(ctx)
 }
 
 // withdrawRequests stops the log from dispatching to the given nodes, and reports whether they have
 // registrations.
 func (v *View) withdrawRequests(ctx context.Context, nodes ...string) (hasRegistrations bool, err error) {
 	var ops []logstore.Op
-	for _, s := range v.store.Seats() {
+	for _, s := range v.store.Registrations() {
 		if _, o, err := parseConsumerKey(s.Name); err == nil && slices.Contains(nodes, o.node) {
 			hasRegistrations = true
 			if _, _, asks := v.store.LookAt(s); asks {
@@ -58,7 +58,7 @@ func (r *reaper) registrations(ctx context.Context) error {
 	}
 	var ops []logstore.Op
 	dead, spared := r.dead, map[origin]bool{}
-	for _, s := range v.store.Seats() {
+	for _, s := range v.store.Registrations() {
 		_, o, err := parseConsumerKey(s.Name)
 		if err != nil {
 			return err

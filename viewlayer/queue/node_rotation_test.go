@@ -67,7 +67,7 @@ func (w *workers) add(prefetch int, nodes ...string) {
 
 // burst publishes n messages in one transaction.
 func (w *workers) burst(n int) {
-	var g publish.Gathering
+	var g publish.WriteBatch
 	to := []*topic.Topic{w.first.find("q").Topic()}
 	for i := range n {
 		w.first.check(g.Add(to, &message.Published{RoutingKey: []byte("q"), Body: fmt.Append(nil, i)}, w.clock.Load()))

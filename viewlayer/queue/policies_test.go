@@ -307,7 +307,7 @@ func TestAPolicyMakesRoomOnAFullDisk(t *testing.T) {
 	s.topics, s.v = s.open("n1")
 	s.declare("q")
 	disk.SetCapacity(16 * segment)
-	var g publish.Gathering
+	var g publish.WriteBatch
 	s.check(g.Add([]*topic.Topic{s.find("q").t}, &message.Published{Body: make([]byte, 4000)}, s.clock.Load()))
 	for err == nil {
 		err = g.Commit(t.Context(), store, logstore.Txn{})

@@ -147,9 +147,9 @@ func tightened(old, next *rules) (keys []string) {
 	return keys
 }
 
-// Room returns how many more messages a queue surely takes under these policies, before its length
-// limit drops or refuses one. With a byte limit, that is none.
-func (f Forecast) Room(t *topic.Topic, next *policy.Set) (int64, error) {
+// FreeSpace returns how many more messages a queue surely takes under these policies, before its
+// length limit drops or refuses one. With a byte limit, that is none.
+func (f Forecast) FreeSpace(t *topic.Topic, next *policy.Set) (int64, error) {
 	v := f.Queues
 	old, unreadable := rulesOf(t, v.requeue)
 	if unreadable != nil || !t.IsDeclared() || !t.IsQueue() {

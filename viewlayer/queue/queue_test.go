@@ -375,7 +375,7 @@ func TestMessageOverTheDeliveryLimitIsDropped(t *testing.T) {
 	if g := s.get("q", h); g.body != "good" {
 		t.Fatalf("got %+v", g)
 	}
-	if f := s.v.Figures(); f.OverLimit != 1 {
+	if f := s.v.Stats(); f.OverLimit != 1 {
 		t.Fatalf("figures %+v", f)
 	}
 }
@@ -536,7 +536,7 @@ func TestMessagesThatAStartBringsBackAreCounted(t *testing.T) {
 	s.publish("q", "a", "b", "c", "d")
 	s.takeSome("q", s.holder("h"), 3)
 	_, again := s.open("n1")
-	if n := again.Figures().Returned; n != 3 {
+	if n := again.Stats().Returned; n != 3 {
 		t.Fatalf("%d messages came back, want 3", n)
 	}
 }

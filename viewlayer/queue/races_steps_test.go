@@ -39,7 +39,7 @@ func newRacer(t *testing.T, store *logstore.Store, name string) *racer {
 		Automatic: true, DiscoveryTime: time.Minute,
 	})
 	after := func(d time.Duration) <-chan time.Time {
-		if d == dealingCooldown {
+		if d == onAppendCooldown {
 			return nil // or a slow run would have transactions that no step has made
 		}
 		return time.After(d)
@@ -124,7 +124,7 @@ func (r *racer) messageSteps() racetest.Steps {
 		"take":         r.on(func(q *Queue, _ []string) any { return r.takeOne(q, true) }),
 		"ack":          r.answer(r.worker.Settle),
 		"commit-ack": r.answer(func(ctx context.Context, ls []Lease) error {
-			return r.worker.Commit(ctx, ls, nil, new(publish.Gathering))
+			return r.worker.Commit(ctx, ls, nil, new(publish.WriteBatch))
 		}),
 		"reject": r.answer(r.worker.Discard),
 		"nack":   r.answer(func(ctx context.Context, ls []Lease) error { return r.worker.Requeue(ctx, ls, Nacked) }),

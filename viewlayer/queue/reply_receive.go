@@ -94,8 +94,8 @@ func (s *replySink) cutIDs(ds []Delivery) int {
 	return len(ds)
 }
 
-// refuseOffers waits for an offer in progress, and refuses all later ones. s may be nil.
-func (s *replySink) refuseOffers() {
+// refuseDirectReplies waits for an offer in progress, and refuses all later ones. s may be nil.
+func (s *replySink) refuseDirectReplies() {
 	if s != nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 //
 // If the consumer's node does not respond, SendReply calls store, and returns its error. That
 // function must commit a write batch, to which add appends a copy that cannot be delivered twice.
-func (v *View) SendReply(t *topic.Topic, m *message.Published, store func(add func(*publish.Gathering)) error) (done bool, err error) {
+func (v *View) SendReply(t *topic.Topic, m *message.Published, store func(add func(*publish.WriteBatch)) error) (done bool, err error) {
 	node := v.replyNode(t)
 	if node == "" {
 		return false, nil
@@ -36,7 +36,7 @@ func (v *View) SendReply(t *topic.Topic, m *message.Published, store func(add fu
 	}
 	_, rec, timestamp, err := replies.Decode(request)
 	if err == nil {
-		err = store(func(g *publish.Gathering) {
+		err = store(func(g *publish.WriteBatch) {
 			g.AddRecord(t, t.Shards[0], timestamp, rec.Key, rec.Value, replies.HeadersWithID(rec, id))
 		})
 	}

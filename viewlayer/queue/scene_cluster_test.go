@@ -13,7 +13,7 @@ import (
 
 // The scenes in testdata/cluster run on the nodes a, b and c, with real dispatchers and a fake
 // clock. After each command they show the transactions (scene_replay_test.go), the deliveries,
-// whether the log dealt them or a node took them, and the queue's state in the log. A message is
+// whether the log assigned them or a node took them, and the queue's state in the log. A message is
 // named by its offset.
 //
 //	declare ARGUMENT=VALUE...
@@ -28,12 +28,12 @@ import (
 
 // clusterScene is the cluster on which a scene is played.
 type clusterScene struct {
-	*dealt
+	*assigned
 	players map[string]*player
 	held    map[int64]got
 	killed  *player
 	replay  *replay
-	counted map[*stand]int64 // each node's dealt messages, when they were last shown
+	counted map[*stand]int64 // each node's assigned messages, when they were last shown
 	shown   string
 	said    []string
 }
@@ -52,7 +52,7 @@ func (s *clusterScene) do(verb string, args []string) {
 	}
 	switch verb {
 	case "declare":
-		s.dealt = dealtOn(s.crowd, argumentPairs(args)...)
+		s.assigned = assignedOn(s.crowd, argumentPairs(args)...)
 	case "consume":
 		s.consume(args)
 	case "publish":
@@ -126,9 +126,9 @@ func (s *clusterScene) play(command string) []string {
 			s.held[g.offset] = g
 			text += fmt.Sprint(" ", g.offset, map[bool]string{true: " (redelivered)"}[g.redelivered])
 		}
-		if dealt := p.node.v.Figures().Dealt; text != "" {
-			s.said = append(s.said, who+map[bool]string{true: " is dealt", false: " takes"}[dealt > s.counted[p.node]]+text)
-			s.counted[p.node] = dealt
+		if assigned := p.node.v.Stats().Assigned; text != "" {
+			s.said = append(s.said, who+map[bool]string{true: " is dealt", false: " takes"}[assigned > s.counted[p.node]]+text)
+			s.counted[p.node] = assigned
 		}
 	}
 	if now := s.describe(); now != s.shown {
@@ -140,7 +140,7 @@ func (s *clusterScene) play(command string) []string {
 // describe leaves out how offsets are grouped into records, which depends on the schedule.
 func (s *clusterScene) describe() string {
 	text := "desk closed"
-	if s.first.store.IsDeskOpen(s.shard) {
+	if s.first.store.IsDispatchConfigOpen(s.shard) {
 		text = "desk open"
 	}
 	return strings.Join(append([]string{text}, listByState(s.owners(s.first))...), ", ")
@@ -154,7 +154,7 @@ func TestClusterScenes(t *testing.T) {
 			c.clock.Store(time.Now().UnixMilli())
 			c.timesCooldowns = true
 			s := &clusterScene{
-				dealt: &dealt{workers: &workers{crowd: c}}, players: map[string]*player{}, held: map[int64]got{}, counted: map[*stand]int64{},
+				assigned: &assigned{workers: &workers{crowd: c}}, players: map[string]*player{}, held: map[int64]got{}, counted: map[*stand]int64{},
 				replay: newReplay(c),
 			}
 			defer func() {

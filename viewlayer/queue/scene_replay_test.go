@@ -27,7 +27,7 @@ type replay struct {
 
 	applied int
 	states  map[int64]string // of the messages, by offset
-	isOpen  bool             // the desk
+	isOpen  bool             // the dispatch config
 }
 
 // proposer is a node's access to the order.
@@ -72,7 +72,7 @@ func (s *clusterScene) transactions() (lines []string) {
 		node := <-r.next
 		synctest.Wait()
 		wasOpen, changes := r.isOpen, s.changes()
-		if r.isOpen = r.store.IsDeskOpen(s.shard); len(changes) == 0 {
+		if r.isOpen = r.store.IsDispatchConfigOpen(s.shard); len(changes) == 0 {
 			continue
 		}
 		if wasOpen && !r.isOpen {

@@ -124,7 +124,7 @@ func (e *Expirer) removeStrayAnnotations(ctx context.Context) error {
 	if len(ops) == 0 {
 		return nil
 	}
-	_, err := e.v.store.Commit(ctx, logstore.Txn{Do: ops, Wait: logstore.Relaxed, MakesRoom: true})
+	_, err := e.v.store.Commit(ctx, logstore.Txn{Do: ops, Wait: logstore.Relaxed, FreesSpace: true})
 	return err
 }
 

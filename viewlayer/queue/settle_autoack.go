@@ -9,18 +9,18 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// A take for a no-ack consumer deletes its messages, but dealing always creates a claim, which the
-// node settles after the delivery. A node failure in between would deliver the messages twice. So
-// only exclusive queues, which are deleted with their node, deal to no-ack consumers. That covers
-// RPC replies.
+// A take for a no-ack consumer deletes its messages, but dispatch on append always creates a claim,
+// which the node settles after the delivery. A node failure in between would deliver the messages
+// twice. So only exclusive queues, which are deleted with their node, assign to no-ack consumers.
+// That covers RPC replies.
 
 // noAckHolder is the holder's name in these claims. They do not count as unacknowledged.
 const noAckHolder = "no-ack consumers"
 
-// mayDealWithoutAcks reports whether the log may dispatch to no-ack consumers. Their messages are
+// mayAssignWithoutAcks reports whether the log may dispatch to no-ack consumers. Their messages are
 // settled late, which clients must not notice: it would keep a deduplication ID in use, or block
 // the replay of a retained message.
-func (q *Queue) mayDealWithoutAcks() bool {
+func (q *Queue) mayAssignWithoutAcks() bool {
 	r := q.rules()
 	return r.topic.Owner != "" && r.dedupWindow == 0 && !r.topic.MayHoldSettled()
 }
@@ -29,7 +29,7 @@ func (q *Queue) mayDealWithoutAcks() bool {
 // to a message arrives sooner, and so does not wait for the settlement's fsync.
 const autoAckDelay = 400 * time.Millisecond
 
-// autoAcks has the messages that were dealt to no-ack consumers.
+// autoAcks has the messages that were assigned to no-ack consumers.
 type autoAcks struct {
 	holder *Holder // separate, because a consumer's holder would requeue them on close
 

@@ -40,7 +40,7 @@ func (l *lostAcks) add(shard logstore.Shard, offset int64, now time.Time) {
 // the acting lock.
 func (h *Holder) noteRevoked(ls []Lease) {
 	for _, l := range ls {
-		if c := l.c; c != nil && c.isDealt && c.gone && !c.held[l.i].done && !c.isOfDeletedQueue() {
+		if c := l.c; c != nil && c.isAssigned && c.gone && !c.held[l.i].done && !c.isOfDeletedQueue() {
 			h.lostAcks.add(c.shard, l.Offset(), h.v.now())
 		}
 	}

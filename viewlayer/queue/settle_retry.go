@@ -156,7 +156,7 @@ func (q *Queue) shardForDelay(delay int64) (logstore.Shard, error) {
 		if value, ok := q.v.store.Get(key); ok {
 			return logstore.ParseShardValue(value)
 		}
-		create := logstore.Txn{Do: []logstore.Op{logstore.CreateShard(key)}, Wait: logstore.Relaxed, MakesRoom: true}
+		create := logstore.Txn{Do: []logstore.Op{logstore.CreateShard(key)}, Wait: logstore.Relaxed, FreesSpace: true}
 		if _, err := q.v.commit(context.Background(), create); err != nil && !errors.Is(err, logstore.ErrConflict) {
 			return 0, fmt.Errorf("delaying a message of queue '%s': %w", q.t.Name, err)
 		}

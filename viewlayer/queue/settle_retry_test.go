@@ -34,7 +34,7 @@ func (s *stand) retryAfter(r *Retrier, ms int64) {
 
 func (s *stand) expectWaiting(ready, delayed int64) {
 	s.t.Helper()
-	if r, d := s.ready("q"), s.v.Figures().Delayed; r != ready || d != delayed {
+	if r, d := s.ready("q"), s.v.Stats().Delayed; r != ready || d != delayed {
 		s.t.Fatalf("%d messages are ready and %d delayed, want %d and %d", r, d, ready, delayed)
 	}
 }
@@ -214,7 +214,7 @@ func TestDelayedMessagesCostNoMemory(t *testing.T) {
 	r := s.declareRetrying("all")
 	heapAfter := func(messages int) int {
 		s.delayMany(messages)
-		if _, err := s.v.Sweep(t.Context()); s.v.Figures().Queues > 0 {
+		if _, err := s.v.Sweep(t.Context()); s.v.Stats().Queues > 0 {
 			t.Errorf("the queue stays in memory: %v", err)
 		}
 		s.check(s.store.Close())

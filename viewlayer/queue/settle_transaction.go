@@ -16,12 +16,12 @@ import (
 // concern a deleted queue are left out. If a lease was revoked, another consumer may have processed
 // its message: nothing takes effect then, and the error matches logstore.ErrConflict. Nothing takes
 // effect either if a queue is full, and the error is an *publish.OverflowError.
-func (h *Holder) Commit(ctx context.Context, settled, discarded []Lease, published *publish.Gathering) error {
+func (h *Holder) Commit(ctx context.Context, settled, discarded []Lease, published *publish.WriteBatch) error {
 	return h.CommitWith(ctx, settled, discarded, nil, published)
 }
 
 // CommitWith is Commit with annotations for the dead letters of some discarded messages.
-func (h *Holder) CommitWith(ctx context.Context, settled, discarded []Lease, annotated map[Lease]message.Table, published *publish.Gathering) error {
+func (h *Holder) CommitWith(ctx context.Context, settled, discarded []Lease, annotated map[Lease]message.Table, published *publish.WriteBatch) error {
 	if err := h.downloadRejected(ctx, discarded); err != nil {
 		return err
 	}
@@ -32,10 +32,10 @@ func (h *Holder) CommitWith(ctx context.Context, settled, discarded []Lease, ann
 	return h.commitPlan(ctx, slices.Concat(settled, discarded), how, published, publish.Plan{OnRefusal: publish.RollBack.Always})
 }
 
-func (h *Holder) commitPlan(ctx context.Context, leases []Lease, how *settlement, published *publish.Gathering, plan publish.Plan) error {
+func (h *Holder) commitPlan(ctx context.Context, leases []Lease, how *settlement, published *publish.WriteBatch, plan publish.Plan) error {
 	plan.Txn.Wait = logstore.Relaxed // settleWith waits for the disk
 	plan.Commit = func(messages logstore.Txn) error {
-		messages.MakesRoom = published.Len() == 0
+		messages.FreesSpace = published.Len() == 0
 		return h.settleWith(ctx, leases, how, messages)
 	}
 	for {
@@ -101,7 +101,7 @@ func (h *Holder) commitClaims(ctx context.Context, claims []*claim, how *settlem
 	}
 	txn.If = slices.Concat(txn.If, e.txn.If[:guarded], ofTopics)
 	txn.Do, txn.Wait = append(e.txn.Do, txn.Do...), logstore.Durable // e.done expects its append first
-	txn.Bookkeeping = txn.MakesRoom && e.txn.Bookkeeping             // MakesRoom means that nothing is published
+	txn.Bookkeeping = txn.FreesSpace && e.txn.Bookkeeping            // FreesSpace means that nothing is published
 	res, err := h.v.commit(ctx, txn)
 	if err == nil {
 		e.done(&res)
@@ -113,14 +113,14 @@ func (h *Holder) commitClaims(ctx context.Context, claims []*claim, how *settlem
 }
 
 // secureUnguarded handles the claims for which the transaction has no conditions left. It returns
-// nil if they all exist and no other node can revoke them. Otherwise it converts revocable offers
-// to ordinary claims, and returns errPlanAgain.
+// nil if they all exist and no other node can revoke them. Otherwise it converts revocable
+// provisional claims to ordinary claims, and returns errPlanAgain.
 func (h *Holder) secureUnguarded(ctx context.Context, claims []*claim) error {
 	live := h.loseRevoked(claims)
 	if len(live) < len(claims) {
 		return errPlanAgain
 	}
-	offers := slices.DeleteFunc(live, func(c *claim) bool { return !c.isDealt })
+	offers := slices.DeleteFunc(live, func(c *claim) bool { return !c.isAssigned })
 	if len(offers) == 0 {
 		return nil
 	}
@@ -128,7 +128,7 @@ func (h *Holder) secureUnguarded(ctx context.Context, claims []*claim) error {
 		c.untouch() // the new record must have all of its messages
 	}
 	for some := range slices.Chunk(offers, settleMax) {
-		err := h.v.rewriteOffers(ctx, some)
+		err := h.v.rewriteProvisional(ctx, some)
 		if conflict, ok := errors.AsType[*logstore.ConflictError](err); ok {
 			some[conflict.Condition].lose()
 		} else if err != nil {

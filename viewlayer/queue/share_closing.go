@@ -31,7 +31,7 @@ func (s *shares) close(ctx context.Context, share *topic.Topic) error {
 // reopen undoes close. If it fails, the key expires after shareClosingFor.
 func (s *shares) reopen(ctx context.Context, share *topic.Topic) {
 	remove := logstore.Remove(ofTopic(shareClosingPrefix, share.ID))
-	_, _ = s.v.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{remove}, Wait: logstore.Relaxed, MakesRoom: true})
+	_, _ = s.v.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{remove}, Wait: logstore.Relaxed, FreesSpace: true})
 }
 
 // isClosed reports whether an adoption may have missed the share's latest acknowledgements.

@@ -49,8 +49,8 @@ type ShareFailures struct {
 	Retrying     int64 `json:"retrying,omitempty"`
 	DeadLettered int64 `json:"dead_lettered,omitempty"` // excludes redriven records
 	Parked       int64 `json:"parked,omitempty"`
-	// Obstacle names the dead-letter topic of parked records, and says why it does not accept them.
-	Obstacle string `json:"obstacle,omitempty"`
+	// Blocker names the dead-letter topic of parked records, and says why it does not accept them.
+	Blocker string `json:"obstacle,omitempty"`
 }
 
 // ShareFailures returns a group's counts, on all nodes. They are 0 if the group has not read t.
@@ -63,7 +63,7 @@ func (v *View) ShareFailures(t *topic.Topic, group string) (f ShareFailures) {
 	f.Retrying = max(v.countWaiting(ofTopic(retryPrefix, share.ID))-f.Parked, 0)
 	f.DeadLettered = v.countWaiting(retryKey(share.ID, neverDue))
 	if f.Parked > 0 {
-		f.Obstacle = v.shares.obstacle(share)
+		f.Blocker = v.shares.blocker(share)
 	}
 	return f
 }
@@ -77,7 +77,7 @@ func (v *View) EachParkedShare(visit func(t *topic.Topic, group string, f ShareF
 		key, _ := v.store.Get(ofTopic(shareIDPrefix, s.queueID()))
 		source, group := parseShareKey(string(key))
 		if t, err := v.topics.FindID(source); err == nil {
-			if f := v.ShareFailures(t, group); f.Obstacle != "" {
+			if f := v.ShareFailures(t, group); f.Blocker != "" {
 				visit(t, group, f)
 			}
 		}

@@ -39,9 +39,9 @@ func (s *shares) failureTerms(share *topic.Topic) *sharefail.Terms {
 // shareFailures caches a group's settings and dead-letter topic while one transaction is planned.
 // All shares of a holder belong to one group.
 type shareFailures struct {
-	terms    *sharefail.Terms // nil until a record of a share fails
-	to       *topic.Topic
-	obstacle error // why the field "to" has no topic
+	terms   *sharefail.Terms // nil until a record of a share fails
+	to      *topic.Topic
+	blocker error // why the field "to" has no topic
 }
 
 // load returns the group's settings if q is a share, and otherwise nil.
@@ -51,7 +51,7 @@ func (f *shareFailures) load(q *Queue) *sharefail.Terms {
 	}
 	if f.terms == nil {
 		if f.terms = q.v.shares.failureTerms(q.t); f.terms != nil && f.terms.Topic != "" {
-			f.to, f.obstacle = q.v.shares.deadLetterTopic(q.t.Namespace, f.terms.Topic)
+			f.to, f.blocker = q.v.shares.deadLetterTopic(q.t.Namespace, f.terms.Topic)
 		}
 	}
 	return f.terms
@@ -81,8 +81,8 @@ func (s *shares) deadLetterTopic(namespace, name string) (*topic.Topic, error) {
 		return nil, err
 	case !strings.EqualFold(t.Config[sharefail.TopicEnable], "true"):
 		return nil, fmt.Errorf("it does not have %s=true", sharefail.TopicEnable)
-	case t.WhyNoMisfits() != "":
-		return nil, fmt.Errorf("it %s", t.WhyNoMisfits())
+	case t.WhyNoViolations() != "":
+		return nil, fmt.Errorf("it %s", t.WhyNoViolations())
 	case t.Owner != "":
 		return nil, errors.New("it is an exclusive queue")
 	}
@@ -110,7 +110,7 @@ func (h *Holder) addDeath(ctx context.Context, c *claim, m *held, reason message
 		return h.deaths.addHeld(ctx, c, m.offset, reason)
 	}
 	r := retry{part: c.part, offset: m.offset, acquired: m.acquired + 1, failed: m.failed + 1, isDead: true, reason: reason}
-	if h.failures.obstacle == nil && !how.parks {
+	if h.failures.blocker == nil && !how.parks {
 		switch err := h.deaths.open(h.v).addShareDeadLetter(ctx, c.q, &h.failures, r); {
 		case err == nil:
 			h.retries.addAfter(c.q, neverDue, r)
@@ -146,7 +146,7 @@ func (p *deadLetterWriter) addShareDeadLetter(ctx context.Context, q *Queue, f *
 	}
 	headers := shareDeadLetterHeaders(source, group, r)
 	size, copied := record.HeaderSize+deadLetterFraming+len(group)+len(headers[0].Value), rec.CopyLen()
-	if int64(size+copied) > min(f.to.MaxMessageBytes(topic.Defaults{MaxMessageBytes: publish.GatheringMax}), publish.GatheringMax) {
+	if int64(size+copied) > min(f.to.MaxMessageBytes(topic.Defaults{MaxMessageBytes: publish.WriteBatchMax}), publish.WriteBatchMax) {
 		copied, rec = 0, record.Record{}
 	}
 	size += copied
@@ -211,11 +211,11 @@ func (q *Queue) sendParked(ctx context.Context, shard logstore.Shard, head retry
 	var dead retryWriter
 	defer d.reset()
 	terms := f.load(q)
-	if errors.Is(f.obstacle, errNoDeadLetterTopic) {
+	if errors.Is(f.blocker, errNoDeadLetterTopic) {
 		q.v.shares.createDeadLetterTopic(ctx, q.t, terms.Topic)
-		f.to, f.obstacle = q.v.shares.deadLetterTopic(q.t.Namespace, terms.Topic)
+		f.to, f.blocker = q.v.shares.deadLetterTopic(q.t.Namespace, terms.Topic)
 	}
-	if terms == nil || f.obstacle != nil {
+	if terms == nil || f.blocker != nil {
 		return now + parkedPause, nil
 	}
 	p := d.open(q.v)
@@ -232,7 +232,7 @@ func (q *Queue) sendParked(ctx context.Context, shard logstore.Shard, head retry
 		}
 	}
 	txn := head.removal(shard)
-	txn.If, txn.Bookkeeping, txn.MakesRoom = append(txn.If, stillExists(q.t), terms.Unchanged), false, false
+	txn.If, txn.Bookkeeping, txn.FreesSpace = append(txn.If, stillExists(q.t), terms.Unchanged), false, false
 	if txn.Do, err = dead.appendOps(txn.Do); err == nil {
 		err = d.addTo(ctx, &txn)
 	}
@@ -251,8 +251,8 @@ func (q *Queue) sendParked(ctx context.Context, shard logstore.Shard, head retry
 	return head.nextDue, nil
 }
 
-// obstacle says why a share's parked records wait, or returns "" if they are about to be sent.
-func (s *shares) obstacle(share *topic.Topic) string {
+// blocker says why a share's parked records wait, or returns "" if they are about to be sent.
+func (s *shares) blocker(share *topic.Topic) string {
 	terms := s.failureTerms(share)
 	if terms == nil || terms.Topic == "" {
 		return ""

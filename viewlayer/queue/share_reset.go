@@ -70,7 +70,7 @@ func (s *shares) planReset(ctx context.Context, beginning shareBeginning, t *top
 		return txn, err
 	}
 	txn.If = append(txn.If, logstore.KeyUnchanged(key, old), t.Unchanged())
-	txn.MakesRoom = true // the requeue records replace those of the old share
+	txn.FreesSpace = true // the requeue records replace those of the old share
 	err = c.plan(s.v, share, parts[:len(cursors)], &txn)
 	return txn, err
 }

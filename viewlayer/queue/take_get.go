@@ -102,7 +102,7 @@ func (q *Queue) tryGet(ctx context.Context, h *Holder, noAck bool, g *getter) (l
 	if err == nil && n == 0 && q.v.clustered {
 		// Before reporting an empty queue, catch up with messages that other nodes have confirmed.
 		if err = q.v.follower.catchUpToRead(ctx); err == nil {
-			err = q.quiesce(ctx, afterCatchUp) // frees offers without credit for this Get
+			err = q.quiesce(ctx, afterCatchUp) // frees provisional claims without credit for this Get
 		}
 		if err == nil {
 			n, err = q.takeFor(ctx, h, noAck, g)

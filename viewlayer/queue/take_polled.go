@@ -34,7 +34,7 @@ func (v *View) hasPolledKey(id topic.ID) bool {
 // conflict, it is retried when the queue is next in use.
 func (v *View) storePolling(ctx context.Context, queues []*Queue) error {
 	for len(queues) > 0 {
-		txn := logstore.Txn{Wait: logstore.Relaxed, MakesRoom: true}
+		txn := logstore.Txn{Wait: logstore.Relaxed, FreesSpace: true}
 		for ; len(queues) > 0 && len(txn.Do) < pollsAtOnce; queues = queues[1:] {
 			t := queues[0].t
 			if countsPolls(t) && t.Owner == "" && !v.hasPolledKey(t.ID) && !v.hasHadConsumer(t) && v.exists(t) {

@@ -227,7 +227,7 @@ func TestPreclaimedMessagesExpire(t *testing.T) {
 	}
 	w.node.clock.Add(10_000)
 	w.ack()
-	seed.Await(t, "the messages expire", func() bool { return w.node.v.Figures().Expired == backlog-w.held.offset-1 })
+	seed.Await(t, "the messages expire", func() bool { return w.node.v.Stats().Expired == backlog-w.held.offset-1 })
 }
 
 func TestPreclaimedMessagesHaveUsedUpTheirGrace(t *testing.T) {
@@ -239,7 +239,7 @@ func TestPreclaimedMessagesHaveUsedUpTheirGrace(t *testing.T) {
 	w.node.clock.Add(arrivalGrace / 2)
 	first := w.held.offset + 1
 	w.ack()
-	seed.Await(t, "a message expires", func() bool { return w.node.v.Figures().Expired > 0 })
+	seed.Await(t, "a message expires", func() bool { return w.node.v.Stats().Expired > 0 })
 	if gs := w.to.take(); len(gs) > 0 && gs[0].offset == first {
 		t.Errorf("the worker gets %+v", gs[0])
 	}
@@ -284,16 +284,16 @@ func TestPreclaimsKeepTheOrder(t *testing.T) {
 	t.Run("with takes", func(t *testing.T) { expectPreclaimsInOrder(t, newWorker(t), func(*worker, int) {}) })
 	t.Run("with dealing", func(t *testing.T) {
 		ws := newWorkersWithTimers(t, preclaimFor)
-		ws.dealing()
+		ws.dispatchOnAppend()
 		ws.kill("b")
 		ws.start("b")
 		w := addWorker(ws, "b")
-		d := &dealt{workers: ws, shard: w.c.q.Topic().Shards[0]}
-		// The first message of each group is dealt. A large group is a backlog, and is claimed ahead.
+		d := &assigned{workers: ws, shard: w.c.q.Topic().Shards[0]}
+		// The first message of each group is assigned. A large group is a backlog, and is claimed ahead.
 		groups := 0
 		expectPreclaimsInOrder(t, w, func(w *worker, offset int) {
 			if offset == d.sent {
-				(&player{d: d, node: w.node, c: w.c}).deal(min([]int{1, 1, 2, 1, 3, 1, 1, 2, 1, 1, 1, 1, 24}[groups%13], backlog-offset))
+				(&player{d: d, node: w.node, c: w.c}).assign(min([]int{1, 1, 2, 1, 3, 1, 1, 2, 1, 1, 1, 1, 24}[groups%13], backlog-offset))
 				groups++
 			}
 		})

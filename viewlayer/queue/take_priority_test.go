@@ -13,7 +13,7 @@ import (
 
 // publishWithPriority publishes to a topic as it was looked up earlier, as a binding does.
 func (s *stand) publishWithPriority(to *topic.Topic, priority int, body string) error {
-	var g publish.Gathering
+	var g publish.WriteBatch
 	m := message.Published{Properties: []byte{byte(message.FlagPriority >> 8), 0, byte(priority)}, Body: []byte(body)}
 	if err := g.Add([]*topic.Topic{to}, &m, s.clock.Load()); err != nil {
 		return err

@@ -119,14 +119,14 @@ func (q *Queue) window(part int) []item {
 
 // newRangeClaim distributes the first n messages to the grants, and returns a range claim for them.
 // It returns nil if the window is too short, or the grants exceed the limits of a range claim.
-func (q *Queue) newRangeClaim(part, n int) *logstore.Slide {
+func (q *Queue) newRangeClaim(part, n int) *logstore.RangeClaim {
 	p, window := &q.parts[part], q.window(part)
 	if len(window) == 0 || len(window) < n && q.rangeClaimer.losses < lossesMax {
 		return nil
 	}
 	q.distribute(window, min(n, len(window)))
 	q.rangeClaimer.size = window[0].rec.CopyLen()
-	s := &logstore.Slide{
+	s := &logstore.RangeClaim{
 		Shard: p.shard, Cursor: p.cursor.key, Window: logstore.Range{From: p.cursor.at, To: p.cursor.at + int64(len(window))},
 		Receipts: q.v.index, ReceiptKey: q.subject.Key(), Time: q.v.now().UnixMilli(),
 	}
@@ -145,7 +145,7 @@ func (q *Queue) newRangeClaim(part, n int) *logstore.Slide {
 
 // rangeClaim commits a range claim, and delivers the messages that the log has assigned. It returns
 // 0 after a conflict.
-func (q *Queue) rangeClaim(ctx context.Context, part int, s *logstore.Slide, unpaused logstore.Condition) (int, error) {
+func (q *Queue) rangeClaim(ctx context.Context, part int, s *logstore.RangeClaim, unpaused logstore.Condition) (int, error) {
 	p, t, began := &q.parts[part], &q.taker, q.v.now()
 	txn := logstore.Txn{
 		If: []logstore.Condition{
@@ -153,7 +153,7 @@ func (q *Queue) rangeClaim(ctx context.Context, part int, s *logstore.Slide, unp
 			// A cutover and its rollback can set this mark, and leave the cursor within the window.
 			logstore.KeyUnchanged(redeliveryMarkKey(q.t.ID, part), q.rangeClaimer.redeliveryMark),
 		},
-		Do: q.rotation.appendPass(nil, t.grants), Slide: s, Wait: logstore.Relaxed, Bookkeeping: true,
+		Do: q.rotation.appendPass(nil, t.grants), RangeClaim: s, Wait: logstore.Relaxed, Bookkeeping: true,
 	}
 	if slices.ContainsFunc(t.grants, func(g grant) bool { return g.noAck }) && q.deletesSettled(&txn.If) {
 		for i := range s.Lots {
@@ -172,22 +172,22 @@ func (q *Queue) rangeClaim(ctx context.Context, part int, s *logstore.Slide, unp
 	}
 	q.assignRange(part, s, &res)
 	if p.knownBelow == p.cursor.at { // the fence shows that nothing was passed over
-		p.knownBelow = res.Slid.To
+		p.knownBelow = res.RangeClaimed.To
 	}
-	_, p.cursor = p.cursor.move(res.Slid.To)
-	p.from, q.race.usedRangeClaim, q.rangeClaimer.losses = res.Slid.To, true, 0
+	_, p.cursor = p.cursor.move(res.RangeClaimed.To)
+	p.from, q.race.usedRangeClaim, q.rangeClaimer.losses = res.RangeClaimed.To, true, 0
 	n := q.deliverTake(part, t.ahead)
-	t.ahead = t.ahead[res.Slid.To-s.Window.From:]
+	t.ahead = t.ahead[res.RangeClaimed.To-s.Window.From:]
 	q.v.counts.rangeClaimed.Add(int64(n))
 	return n, nil
 }
 
 // assignRange gives each grant the messages and the claim that the log has assigned to its lot.
-func (q *Queue) assignRange(part int, s *logstore.Slide, res *logstore.Result) {
-	next, rec := res.Slid.From, res.Base(0)
+func (q *Queue) assignRange(part int, s *logstore.RangeClaim, res *logstore.Result) {
+	next, rec := res.RangeClaimed.From, res.Base(0)
 	for i := range q.taker.grants {
 		g := &q.taker.grants[i]
-		n := min(len(g.items), int(res.Slid.To-next))
+		n := min(len(g.items), int(res.RangeClaimed.To-next))
 		g.claim, g.items = nil, g.items[:n]
 		if n > 0 && !g.noAck {
 			g.claim = q.newClaim(part, g, s.Time, rec)
@@ -205,15 +205,15 @@ func (q *Queue) assignRange(part int, s *logstore.Slide, res *logstore.Result) {
 }
 
 // needsNoTurn reports whether this node may skip taking turns: it can use range claims, and its
-// consumers would get no more than their share of the backlog. With dealing, a backlog means that
-// no consumer is idle.
+// consumers would get no more than their share of the backlog. With dispatch on append, a backlog
+// means that no consumer is idle.
 func (q *Queue) needsNoTurn(consumers int64) bool {
 	if isShare(q.t) || !q.v.store.IsFollowing() {
 		return false
 	}
 	waiting, _ := q.ready() // the take reports an error
 	share := int(min(waiting/consumers, requestMax-1))
-	if share == 0 && !q.v.store.IsDeskOpen(q.parts[0].shard) {
+	if share == 0 && !q.v.store.IsDispatchConfigOpen(q.parts[0].shard) {
 		return false
 	}
 	mayPreclaim := q.modes().Preclaims

@@ -160,7 +160,7 @@ func TestSlidingTakesDoNotStarveAnExactOne(t *testing.T) {
 	}
 	w.start("d")
 	w.add(20, "d")
-	seed.Await(t, "a delivery", func() bool { return w.nodes["d"].v.Figures().Taken > 0 })
+	seed.Await(t, "a delivery", func() bool { return w.nodes["d"].v.Stats().Taken > 0 })
 	w.sinks[0].mu.Lock()
 	defer w.sinks[0].mu.Unlock()
 	if first := w.sinks[0].got[0].offset; first != lossesMax+1 {

@@ -57,7 +57,7 @@ func (q *Queue) recall(ctx context.Context, holders ...Holding) (silent []string
 	keyFor := func(node string) string {
 		return ofTopic(recallPrefix, q.t.ID) + node + recallSeparator + string(value)
 	}
-	ask, withdraw := logstore.Txn{Wait: logstore.Relaxed, MakesRoom: true}, logstore.Txn{}
+	ask, withdraw := logstore.Txn{Wait: logstore.Relaxed, FreesSpace: true}, logstore.Txn{}
 	for _, node := range nodes {
 		ask.Do = append(ask.Do, logstore.Put(keyFor(node), value))
 		withdraw.Do = append(withdraw.Do, logstore.Remove(keyFor(node)))

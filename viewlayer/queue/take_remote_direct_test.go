@@ -126,7 +126,7 @@ func TestACopyOfAPackedMessageWaitsWithoutALock(t *testing.T) {
 		leases := []Lease{s.get("q", h).lease, s.get("q", h).lease, s.get("q", h).lease}
 		s.emptyCache()
 		s.bucket.Set(buckettest.Hang)
-		go func() { ended <- h.Commit(ctx, nil, leases[:1], new(publish.Gathering)) }()
+		go func() { ended <- h.Commit(ctx, nil, leases[:1], new(publish.WriteBatch)) }()
 		synctest.Wait()
 		s.promptly("the settlements", func() {
 			s.check(h.Discard(ctx, leases[1:2]))
@@ -146,7 +146,7 @@ func TestAnUploadHoldsUpNoPublisherOfALimitedQueue(t *testing.T) {
 		s.declare("q")
 		s.declare("limited", argRemoteWrite, "direct", "x-max-length", 2, "x-overflow", "reject-publish")
 		s.setPolicy("remote-write", "direct")
-		g, ended := publish.Gathering{Log: s.store, Gate: s.v, Direct: true}, make(chan error, 1)
+		g, ended := publish.WriteBatch{Log: s.store, Gate: s.v, Direct: true}, make(chan error, 1)
 		for _, name := range []string{"limited", "q", "limited"} {
 			s.check(g.Add([]*topic.Topic{s.find(name).Topic()}, &message.Published{Body: []byte(largeBody(name))}, s.clock.Load()))
 		}

@@ -464,7 +464,7 @@ func TestATransactionThatWaitsForTheBucketLocksNothing(t *testing.T) {
 		rejected := []Lease{s.get("q", h).lease}
 		s.offload("q", 0)
 		s.bucket.Set(buckettest.Hang)
-		go func() { ended <- h.Commit(s.t.Context(), nil, rejected, new(publish.Gathering)) }()
+		go func() { ended <- h.Commit(s.t.Context(), nil, rejected, new(publish.WriteBatch)) }()
 		synctest.Wait()
 		s.promptly("the search for orphans", func() {
 			_, err := s.v.heldRecords(s.t.Context())

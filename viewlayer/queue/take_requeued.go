@@ -18,7 +18,7 @@ func (q *Queue) takeRequeued(ctx context.Context, part int, d demand) (int, erro
 	if !q.narrow(&d, part) {
 		return 0, nil
 	}
-	if !q.v.clustered { // in a cluster, a refused offer keeps its arrival grace
+	if !q.v.clustered { // in a cluster, a refused provisional claim keeps its arrival grace
 		d.grace = graceNone
 	}
 	for reach := max(d.want, 1); ; {

@@ -144,7 +144,7 @@ func (tw TopicWorkers) store(ctx context.Context, t *topic.Topic, lifetime time.
 	}
 	_, err = tw.v.store.Commit(ctx, logstore.Txn{
 		If: []logstore.Condition{t.Exists(), noConsumer, logstore.KeyUnchanged(key, before)},
-		Do: []logstore.Op{logstore.Put(key, w.encode())}, MakesRoom: true,
+		Do: []logstore.Op{logstore.Put(key, w.encode())}, FreesSpace: true,
 	})
 	if errors.Is(err, logstore.ErrConflict) {
 		return nil // the workers are back, or the topic is gone

@@ -159,7 +159,7 @@ func (k *keeper) mayWarn(l *loglimit.Limiter) bool { return l.Due(k.v.now(), mil
 // mayKeep reports whether undelivered messages are kept at present.
 func (k *keeper) mayKeep() bool {
 	return k.Time > 0 && k.v.now().UnixMilli() >= k.pausedUntil.Load() &&
-		!k.v.store.Room().Alarm
+		!k.v.store.FreeSpace().Alarm
 }
 
 // pause stops keeping messages for keepingPause, so that a full disk does not block settlements.

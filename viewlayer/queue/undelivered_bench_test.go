@@ -39,7 +39,7 @@ func deadLetterInto(b *testing.B, target string) {
 	}
 	q, err := v.Find("/", "q", "")
 	must(err)
-	var g publish.Gathering
+	var g publish.WriteBatch
 	m := message.Published{RoutingKey: []byte("q"), Properties: []byte{0x10, 0, 2}, Body: make([]byte, 1024)}
 	for i := 0; i < b.N; g.Reset() {
 		for ; i < b.N && g.Len() < 500; i++ {

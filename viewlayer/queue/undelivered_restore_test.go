@@ -17,7 +17,7 @@ func (s *stand) publishUnroutable(body string) {
 	m := message.Published{Exchange: []byte("events"), Properties: []byte{0, 0}, Body: []byte(body)}
 	var to exchange.Route
 	if s.v.KeepUnroutable(s.t.Context(), "/", &m, &to) {
-		g := publish.Gathering{Log: s.store}
+		g := publish.WriteBatch{Log: s.store}
 		s.check(g.Add(to.Queues, &to.Message, s.v.now().UnixMilli()))
 		s.check(g.Store(s.t.Context(), s.store, publish.Plan{}))
 	}

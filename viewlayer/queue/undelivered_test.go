@@ -190,7 +190,7 @@ func TestARefusedMessageIsKeptIfItsPublisherIsNotTold(t *testing.T) {
 	s.declare("dead")
 	s.declareFull("full")
 	s.declare("passing", lettersTo("dead", "x-max-length", 0, "x-overflow", "reject-publish-dlx")...)
-	g, to := publish.Gathering{Log: s.store, Gate: s.v}, []*topic.Topic{s.find("full").t, s.find("passing").t}
+	g, to := publish.WriteBatch{Log: s.store, Gate: s.v}, []*topic.Topic{s.find("full").t, s.find("passing").t}
 	for _, body := range []string{"untold", "told"} {
 		g.Keeps = body == "untold"
 		s.check(g.Add(to, &message.Published{Body: []byte(body)}, s.clock.Load()))
@@ -330,7 +330,7 @@ func TestDelayedMessagesAreKeptForManyFullQueues(t *testing.T) {
 	}
 	properties, err := (&message.Properties{Flags: message.FlagHeaders, Headers: table("x-delay", 10)}).AppendTo(nil)
 	s.check(err)
-	var g publish.Gathering
+	var g publish.WriteBatch
 	for _, name := range append(slices.Repeat([]string{"later"}, messages), "private") {
 		var to exchange.Route
 		s.check(s.v.router.Route("/", &message.Published{Exchange: []byte(name), Properties: properties, Body: make([]byte, 50<<10)}, &to))
@@ -359,7 +359,7 @@ func TestNothingWaitsForRoomToKeepAMessage(t *testing.T) {
 			s.rejectAll("q")
 			s.publish("q", strings.Repeat("x", segment/2))
 			disk.SetCapacity(disk.Used() + 8*segment)
-			g := publish.Gathering{}
+			g := publish.WriteBatch{}
 			s.check(g.Add([]*topic.Topic{s.find("filler").t}, &message.Published{Body: make([]byte, 8<<10)}, 1))
 			err := error(nil)
 			for err == nil {

@@ -68,7 +68,7 @@ func (p *pair) wantFit(value []byte, publishers ...topic.SchemaCheck) {
 
 func (p *pair) wantMisfit(value []byte, check topic.SchemaCheck) {
 	p.t.Helper()
-	if _, err := check(topic.Contents{Value: value}, true); !errors.As(err, new(*topic.MisfitError)) {
+	if _, err := check(topic.Contents{Value: value}, true); !errors.As(err, new(*topic.ViolationError)) {
 		p.t.Fatalf("%q: got %v, want a misfit", value, err)
 	}
 }
@@ -105,7 +105,7 @@ func TestARecordFitsOnceItsVersionIsRegistered(t *testing.T) {
 	}
 }
 
-func TestAFloodOfMisfitsSharesACatchUp(t *testing.T) {
+func TestAFloodOfViolationsSharesACatchUp(t *testing.T) {
 	p := newPair(t)
 	p.add("s", Schema{Text: `"boolean"`})
 	p.must(p.behind.r.Store.CatchUp(t.Context()))

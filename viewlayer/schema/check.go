@@ -218,7 +218,7 @@ func (c *contract) violation(t *term, err error) error {
 	if isMismatch && mismatch.Field == "" {
 		text = "the payload: " + text
 	}
-	return &topic.MisfitError{Reason: fmt.Sprintf("%s (version %d of %s)", text, t.number, c.subject), IsSlow: isMismatch && mismatch.IsSlow}
+	return &topic.ViolationError{Reason: fmt.Sprintf("%s (version %d of %s)", text, t.number, c.subject), IsSlow: isMismatch && mismatch.IsSlow}
 }
 
 // checker checks the keys or the values of the records of one transaction.
@@ -241,8 +241,8 @@ func (r *Registry) Check(vhost string, rule *topic.SchemaRule) topic.SchemaCheck
 	}
 	return func(c topic.Contents, mayStamp bool) (stamp []byte, err error) {
 		if keys != nil && c.Key != nil {
-			if _, err := keys.check(c.Key, c.KeyID, false); errtype.Is[*topic.MisfitError](err) {
-				return nil, &topic.MisfitError{Reason: "the key: " + err.Error()}
+			if _, err := keys.check(c.Key, c.KeyID, false); errtype.Is[*topic.ViolationError](err) {
+				return nil, &topic.ViolationError{Reason: "the key: " + err.Error()}
 			} else if err != nil {
 				return nil, err
 			}
@@ -283,7 +283,7 @@ func (c *checker) try(payload, header []byte, stamps bool) (stamp, unknown []byt
 	if header != nil {
 		marker, rest := cutMarker(header)
 		if marker == nil {
-			return nil, nil, &topic.MisfitError{Reason: "the header that should name its schema is malformed"}
+			return nil, nil, &topic.ViolationError{Reason: "the header that should name its schema is malformed"}
 		}
 		unknown, err = c.tryNamed(marker, rest, payload, true)
 		return nil, unknown, err
@@ -298,15 +298,15 @@ func (c *checker) try(payload, header []byte, stamps bool) (stamp, unknown []byt
 	switch t := c.lookUp(nil); {
 	case t == nil && c.bare != Latest:
 		if marker == nil {
-			err = &topic.MisfitError{Reason: fmt.Sprintf("the subject %s has no version %d, which %s requires", c.subject, c.bare, topic.ConfigSchemaVersion)}
+			err = &topic.ViolationError{Reason: fmt.Sprintf("the subject %s has no version %d, which %s requires", c.subject, c.bare, topic.ConfigSchemaVersion)}
 		}
 		return nil, unknown, err
 	case t == nil:
-		return nil, unknown, &topic.MisfitError{Reason: "the subject " + c.subject + " has no schema"}
+		return nil, unknown, &topic.ViolationError{Reason: "the subject " + c.subject + " has no schema"}
 	case marker != nil && (t.kind != Avro || !c.payloads && !stamps):
 		return nil, unknown, err
 	case !c.payloads && !stamps:
-		return nil, nil, &topic.MisfitError{Reason: "it has no schema ID of the subject " + c.subject + " in a prefix or a header"}
+		return nil, nil, &topic.ViolationError{Reason: "it has no schema ID of the subject " + c.subject + " in a prefix or a header"}
 	default:
 		if bare := c.fit(t, payload, nil); bare != nil && marker != nil {
 			return nil, unknown, c.blame(marker, err, bare)
@@ -322,7 +322,7 @@ func (c *checker) blame(marker []byte, named, bare error) error {
 	if c.isKnown(marker) {
 		return named
 	}
-	return &topic.MisfitError{Reason: fmt.Sprintf("%v; if its first bytes are a schema ID prefix: %v", bare, named)}
+	return &topic.ViolationError{Reason: fmt.Sprintf("%v; if its first bytes are a schema ID prefix: %v", bare, named)}
 }
 
 // tryNamed checks a record with a marker. The payload follows the marker unless that is in a
@@ -330,7 +330,7 @@ func (c *checker) blame(marker []byte, named, bare error) error {
 func (c *checker) tryNamed(marker, rest, payload []byte, inHeader bool) (unknown []byte, err error) {
 	t := c.lookUp(marker)
 	if t == nil {
-		return slices.Clone(marker), &topic.MisfitError{Reason: describeMarker(marker) + " is not a version of " + c.subject}
+		return slices.Clone(marker), &topic.ViolationError{Reason: describeMarker(marker) + " is not a version of " + c.subject}
 	}
 	if !c.payloads {
 		return nil, nil

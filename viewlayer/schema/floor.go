@@ -49,6 +49,6 @@ func (r *Registry) SkipIDsOf(ctx context.Context, unknown time.Duration) error {
 
 func (r *Registry) setFloor(ctx context.Context, floor int) error {
 	raise := logstore.Put(floorKey, []byte(number(floor)))
-	_, err := r.Store.Commit(ctx, logstore.Txn{Do: []logstore.Op{raise}, MakesRoom: true})
+	_, err := r.Store.Commit(ctx, logstore.Txn{Do: []logstore.Op{raise}, FreesSpace: true})
 	return err
 }

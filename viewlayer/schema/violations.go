@@ -18,12 +18,12 @@ const (
 type Tally struct {
 	Vhost, Topic string
 	Counts       map[topic.Outcome]int64
-	Recent       []Misfit // oldest first
+	Recent       []Violation // oldest first
 }
 
-// Misfit is a schema violation, with the time at which it occurred.
-type Misfit struct {
-	topic.Misfit
+// Violation is a schema violation, with the time at which it occurred.
+type Violation struct {
+	topic.Violation
 	At time.Time
 }
 
@@ -33,7 +33,7 @@ type tallies struct {
 }
 
 // Note implements topic.Schemas.
-func (r *Registry) Note(m topic.Misfit) {
+func (r *Registry) Note(m topic.Violation) {
 	ts, key := &r.tallies, contractKey{m.Topic.Namespace, m.Topic.Name}
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -52,7 +52,7 @@ func (r *Registry) Note(m topic.Misfit) {
 		clear(t.Counts)
 	}
 	t.Counts[m.Outcome]++
-	t.Recent = append(t.Recent[max(len(t.Recent)+1-recentMax, 0):], Misfit{m, r.Now()})
+	t.Recent = append(t.Recent[max(len(t.Recent)+1-recentMax, 0):], Violation{m, r.Now()})
 }
 
 func (t *Tally) lastTime() time.Time { return t.Recent[len(t.Recent)-1].At }

@@ -44,7 +44,7 @@ type appender struct {
 	republished message.Published
 	routed      message.MQTT // the stored form of a message whose log topic is also bound to amq.topic
 	route       exchange.Route
-	records     publish.Gathering // the messages, and their copies for the queues bound to amq.topic
+	records     publish.WriteBatch // the messages, and their copies for the queues bound to amq.topic
 }
 
 var appenders = sync.Pool{New: func() any {
@@ -68,7 +68,7 @@ func (v *View) append(p *access.Principal, from *direct.Producer, namespace stri
 	for checkBindings := v.store.IsFollowing(); ; {
 		a.v, a.principal, a.namespace, a.now, a.records.Producer = v, p, namespace, v.now(), from
 		a.txn.If, a.txn.Do, a.txn.Wait = append(a.txn.If, txn.If...), append(a.txn.Do, txn.Do...), txn.Wait
-		a.txn.Early, a.txn.MakesRoom = txn.Early, txn.MakesRoom
+		a.txn.Early, a.txn.FreesSpace = txn.Early, txn.FreesSpace
 		if !isWill && !v.clearsRetained(namespace, packets) {
 			a.records.Quota = v.topics.Quotas().Of(namespace)
 		}
@@ -100,7 +100,7 @@ func (a *appender) commit(packets []Incoming, checkBindings bool) (err error) {
 		a.txn.If = append(a.txn.If, a.route.Version.Unchanged())
 	}
 	for i := range packets {
-		packets[i].Missed, packets[i].Misfit = false, nil
+		packets[i].Missed, packets[i].Violation = false, nil
 		if packets[i].isNew() {
 			a.numbers = append(a.numbers, a.records.Len())
 			if err := a.add(&packets[i], bound); err != nil {
@@ -160,7 +160,7 @@ func (a *appender) noteMissed(packets []Incoming) {
 		}
 		if why := refused[a.numbers[next]+1]; why != nil { // a message's copies follow it in the batch
 			packets[i].Missed, err = true, why
-			packets[i].Misfit, _ = errors.AsType[*publish.SchemaError](why)
+			packets[i].Violation, _ = errors.AsType[*publish.SchemaError](why)
 		}
 		next++
 	}

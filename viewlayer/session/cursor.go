@@ -50,7 +50,7 @@ func (c *cursor) position() int64 {
 
 // openCursor gives the session a cursor in a shard, unless it has one. An implicit cursor starts at
 // its feed's position. The caller holds s.mu, as for all methods of Session in this file except
-// offerLive.
+// sendLive.
 func (s *Session) openCursor(t *topic.Topic, sh logstore.Shard, next, resumed int64) {
 	if s.closed || s.cursors[sh] != nil {
 		return
@@ -103,8 +103,8 @@ func (s *Session) filtersFor(t *topic.Topic) (n int) {
 // nearRecords is how far a cursor may lag and still use the pages that the feed caches.
 const nearRecords = 16 * blockRecords
 
-// offerLive sends the client the entries with these indexes, up to its capacity.
-func (s *Session) offerLive(f *feed, entries []entry, indexes []int32, now int64) {
+// sendLive sends the client the entries with these indexes, up to its capacity.
+func (s *Session) sendLive(f *feed, entries []entry, indexes []int32, now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.cursorIn(f)
@@ -195,7 +195,7 @@ func (s *Session) catchUp() error {
 	case s.isOpen(c):
 		s.lose(skipped)
 		before := s.flights.serial
-		s.offerPage(c, p, from)
+		s.sendPage(c, p, from)
 		s.loseHoles(c, p, from)
 		s.endTurn(c, hurried, int(s.flights.serial-before))
 	}
@@ -226,7 +226,7 @@ func (s *Session) readAhead(c *cursor, offset int64) (p *page, from, allowed int
 	return p, from, allowed, err
 }
 
-func (s *Session) offerPage(c *cursor, p *page, from int64) {
+func (s *Session) sendPage(c *cursor, p *page, from int64) {
 	s.loseRemoved(c, s.v.removedSince(c.feed.shard, p, from))
 	c.busy = false
 	now, entries := s.v.now(), p.since(from)

@@ -46,7 +46,7 @@ func (s *Session) isTooOld(c *cursor, e *entry) bool {
 // fits reports whether the client has capacity for a message of this QoS.
 func (s *Session) fits(qos uint8) bool {
 	if qos == 0 && s.flights.queued.len() == 0 {
-		return s.sink.HasRoom()
+		return s.sink.HasCapacity()
 	}
 	return s.hasCapacity()
 }

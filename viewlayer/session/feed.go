@@ -106,7 +106,7 @@ func (f *feed) dispatch() (more bool, err error) {
 	m.match(f.v, f.namespace, entries)
 	now := f.v.now()
 	for s, h := range m.bySession {
-		s.offerLive(f, entries, h.inOrder(), now)
+		s.sendLive(f, entries, h.inOrder(), now)
 	}
 	clear(m.bySession)
 	f.done.Store(p.next)

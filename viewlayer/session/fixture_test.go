@@ -149,7 +149,7 @@ func (n *node) connect(id string, expiry uint32, window int) *client {
 	return c
 }
 
-func (c *client) HasRoom() bool { return true }
+func (c *client) HasCapacity() bool { return true }
 
 func (c *client) Send(d Delivery) bool {
 	got := delivery{id: d.PacketID, qos: d.QoS, retain: d.Retain, dup: d.Dup}

@@ -137,9 +137,9 @@ func TestReturningSessionsReadOnlyWhereTheirFiltersMatch(t *testing.T) {
 			time.Sleep(2 * indexPause)
 		}
 		for i, most := range []int64{1, 7, rounds, 10} {
-			before := n.Figures().RecordsRead
+			before := n.Stats().RecordsRead
 			expect(t, "the commands", n.connect(fmt.Sprint(i), Forever, 0).drain(), fmt.Sprint(owed[i]))
-			if read := n.Figures().RecordsRead - before; read > (most+1)*blockRecords {
+			if read := n.Stats().RecordsRead - before; read > (most+1)*blockRecords {
 				t.Errorf("session %d has read %d records", i, read)
 			}
 		}

@@ -243,7 +243,7 @@ func (v *View) DeleteRetained(ctx context.Context, namespace, name string) error
 	if _, exists := v.store.Get(retainedPrefix + name); !exists {
 		return ErrAbsent
 	}
-	a := appender{v: v, txn: logstore.Txn{Wait: logstore.Durable, MakesRoom: true}}
+	a := appender{v: v, txn: logstore.Txn{Wait: logstore.Durable, FreesSpace: true}}
 	err := a.retain(name, &message.MQTT{})
 	if err == nil {
 		_, err = v.store.Commit(ctx, a.txn)

@@ -60,7 +60,7 @@ func (v *View) deleteSession(ctx context.Context, id sessionID, only logstore.Co
 
 // deleteStored is like deleteSession, if the session is unchanged since it was read.
 func (v *View) deleteStored(ctx context.Context, s *stored, only ...logstore.Condition) error {
-	txn := logstore.Txn{If: append(only, s.unchanged()), Wait: logstore.Relaxed, MakesRoom: true}
+	txn := logstore.Txn{If: append(only, s.unchanged()), Wait: logstore.Relaxed, FreesSpace: true}
 	if s.owner != "" {
 		s.hasWill = false
 		txn.Do = v.suspendOps(s.id, s.header)

@@ -16,7 +16,7 @@ import (
 // The caller holds s.mu for all methods in this file.
 
 // mayPass reports whether QoS 0 messages can overtake now.
-func (s *Session) mayPass() bool { return len(s.walks) == 0 && s.mayOvertake() && s.sink.HasRoom() }
+func (s *Session) mayPass() bool { return len(s.walks) == 0 && s.mayOvertake() && s.sink.HasCapacity() }
 
 // mayOvertake reports whether the window is full and no earlier QoS 0 message is waiting.
 func (s *Session) mayOvertake() bool {

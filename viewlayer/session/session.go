@@ -25,9 +25,9 @@ type Delivery struct {
 // Sink is a session's connection. Its methods must neither block nor call the session. Except for
 // Disconnect, they are called one at a time.
 type Sink interface {
-	// HasRoom reports whether the connection can accept another message. After returning false, the
-	// connection calls Session.Wake when it has capacity again.
-	HasRoom() bool
+	// HasCapacity reports whether the connection can accept another message. After returning false,
+	// the connection calls Session.Wake when it has capacity again.
+	HasCapacity() bool
 	// Send sends a PUBLISH. It reports false if the packet is larger than the client accepts.
 	Send(Delivery) bool
 	// Release sends a PUBREL.
@@ -167,7 +167,7 @@ func (s *Session) nextStep() func(*Session) error {
 		return nil
 	case len(queued) > 0 && s.maySend(&queued[0]):
 		return (*Session).sendQueued
-	case len(s.walks) > 0 && (s.hasCapacity() || !s.walkWaits && s.sink.HasRoom()):
+	case len(s.walks) > 0 && (s.hasCapacity() || !s.walkWaits && s.sink.HasCapacity()):
 		return (*Session).sendRetained
 	case len(s.releases) > 0 || len(queued) > 0 && queued[0].unsaved:
 		return (*Session).saveFlights
@@ -183,10 +183,10 @@ func (s *Session) nextStep() func(*Session) error {
 
 // maySend reports whether the first queued flight can be sent now.
 func (s *Session) maySend(f *flight) bool {
-	return !f.unsaved && (f.qos == 0 || s.flights.sent.len() < s.window) && s.sink.HasRoom()
+	return !f.unsaved && (f.qos == 0 || s.flights.sent.len() < s.window) && s.sink.HasCapacity()
 }
 
-func (s *Session) hasCapacity() bool { return s.flights.len() < s.window && s.sink.HasRoom() }
+func (s *Session) hasCapacity() bool { return s.flights.len() < s.window && s.sink.HasCapacity() }
 
 // unlocked runs f without s.mu, which the caller holds.
 func (s *Session) unlocked(f func()) {

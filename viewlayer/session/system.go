@@ -18,7 +18,7 @@ func (s *Session) Announce(messages []message.MQTT, filter string) {
 			}
 		}
 		f.qos = 0
-		if wanted && !s.paused && s.sink.HasRoom() {
+		if wanted && !s.paused && s.sink.HasCapacity() {
 			s.transmit(&f, &e, 0)
 		}
 	}

@@ -25,11 +25,11 @@ func (s *Session) mayKeep(p *access.Principal, sub *subscription) bool {
 	return may && s.mayUseQueue(p, access.Read, sub)
 }
 
-// awaitWishes fetches the authorization answers for new subscriptions. The caller holds no lock.
-func (s *Session) awaitWishes(wishes []Subscription) error {
+// awaitRequested fetches the authorization answers for new subscriptions. The caller holds no lock.
+func (s *Session) awaitRequested(requests []Subscription) error {
 	return s.principal.Await(func(p *access.Principal) {
-		for _, wish := range wishes[:min(len(wishes), s.v.opts.Limits.Subscriptions)] {
-			if sub, err := newSubscription(wish); err == nil {
+		for _, requested := range requests[:min(len(requests), s.v.opts.Limits.Subscriptions)] {
+			if sub, err := newSubscription(requested); err == nil {
 				if may, _ := p.MayMQTTSubscribe(sub.pattern); may && s.mayUseQueue(p, access.Create|access.Read, sub) {
 					s.forbiddenHome(p, sub)
 				}

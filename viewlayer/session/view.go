@@ -230,8 +230,8 @@ func (v *View) sessions() []*Session {
 	return slices.Collect(maps.Values(v.online))
 }
 
-// Figures holds the view's statistics: current gauges, and counters since it was opened.
-type Figures struct {
+// Stats holds the view's statistics: current gauges, and counters since it was opened.
+type Stats struct {
 	Sessions      int64 // sessions in the whole cluster, including offline ones
 	Offline       int64 // offline sessions in the whole cluster
 	Retained      int64 // retained messages in the whole cluster
@@ -246,12 +246,12 @@ type Figures struct {
 	RecordsRead   int64 // records read from the log for subscribers
 }
 
-// Figures returns the view's statistics.
-func (v *View) Figures() Figures {
+// Stats returns the view's statistics.
+func (v *View) Stats() Stats {
 	sessions, offline, retained := v.sessionCount(), v.store.Count(duePrefix), v.retainedCount()
 	v.mu.RLock()
 	defer v.mu.RUnlock()
-	return Figures{
+	return Stats{
 		Sessions: int64(sessions), Offline: int64(offline), Retained: int64(retained),
 		Connected: int64(len(v.online)), Subscriptions: v.subscriptions.Load(),
 		Published: v.published.Load(), Delivered: v.delivered.Load(), Dropped: v.dropped.Load(),

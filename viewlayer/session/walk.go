@@ -124,7 +124,7 @@ func (s *Session) sendRetained() (err error) {
 			return nil
 		case !f.checked || s.isLeftOut(w, e) || sub.RetainHandling != SendAllRetained && s.isEcho(sub, e) || s.leaveToCursor(e, false):
 		case !s.fits(f.qos):
-			s.walkWaits = s.sink.HasRoom()
+			s.walkWaits = s.sink.HasCapacity()
 			return nil
 		default:
 			s.launch(&f, e, now)

@@ -34,7 +34,7 @@ func (v *View) storeWill(p *access.Principal, id sessionID, packets []Incoming, 
 	for _, newer := range packets[1:] { // the retained message that follows a late will
 		size += len(newer.Message.Payload)
 	}
-	txn.MakesRoom = true
+	txn.FreesSpace = true
 	if err := v.append(p, nil, id.namespace(), packets, txn); err != nil {
 		return err
 	}

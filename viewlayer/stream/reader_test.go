@@ -77,8 +77,8 @@ func TestReaderReturnsEachLiveRecordOnceInOrder(t *testing.T) {
 				t.Errorf("partition %d: got %d offsets that differ from the %d live ones", i, len(got), len(want[i]))
 			}
 		}
-		if reader.Rest(); memory.Figures().Used != [budget.Kinds]int64{} {
-			t.Errorf("the reader has kept %v", memory.Figures().Used)
+		if reader.Rest(); memory.Stats().Used != [budget.Kinds]int64{} {
+			t.Errorf("the reader has kept %v", memory.Stats().Used)
 		}
 	}
 }

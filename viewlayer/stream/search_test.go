@@ -58,7 +58,7 @@ func TestSearchInPiecesFindsEachMatchOnceInTheOrderOfTime(t *testing.T) {
 			t.Errorf("backward %v: passed %d of %d, and found\n%v, want\n%v", backward, passed, total, got, want)
 		}
 	}
-	if used := memory.Figures().Used; used != [budget.Kinds]int64{} {
+	if used := memory.Stats().Used; used != [budget.Kinds]int64{} {
 		t.Errorf("the searches have kept %v", used)
 	}
 }

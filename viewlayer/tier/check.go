@@ -169,7 +169,7 @@ func (o *Owner) noteDamagedPieces(ctx context.Context, findings []Finding) error
 
 func (o *Owner) commitInBatches(ctx context.Context, ops []logstore.Op) error {
 	for batch := range slices.Chunk(ops, sweepBatch) {
-		if _, err := o.store.Commit(ctx, logstore.Txn{Do: batch, MakesRoom: true}); err != nil {
+		if _, err := o.store.Commit(ctx, logstore.Txn{Do: batch, FreesSpace: true}); err != nil {
 			return err
 		}
 	}

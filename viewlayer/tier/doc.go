@@ -11,7 +11,7 @@
 //
 //	ID/round                  names the copy of the log that owns the bucket
 //	ID/objects/SWEEP-...      records, named by the manifest
-//	ID/packs/SWEEP/NODE-...   batches of direct topics, named by stubs
+//	ID/packs/SWEEP/NODE-...   batches of direct topics, named by remote references
 //	ID/snapshots/ROUND        the list of a snapshot's files and their pieces
 //	ID/pieces/SHA256          a part of such a file
 //	ID/trials/NODE            exists while Owner.Try runs

@@ -16,9 +16,9 @@ import (
 const confirmedFor = 10 * time.Second
 
 // A key made of folderPrefix and a pack folder exists until the folder is marked for deletion. Its
-// packs may get stubs while it is open. It is opened only in its own round, and closed one sweep
-// after that round ends. Otherwise each new round would send all writes in progress through the
-// log.
+// packs may get remote references while it is open. It is opened only in its own round, and closed
+// one sweep after that round ends. Otherwise each new round would send all writes in progress
+// through the log.
 const folderPrefix = "tier/folder/"
 
 const folderOpen, folderClosed = "open", "closed"
@@ -46,10 +46,10 @@ func writerOf(pack string) int32 {
 // StartPacking lets the node write packs. A write of at least the given size is uploaded, unless
 // that slows its producer.
 func (u *Uploader) StartPacking(minBytes int) {
-	u.store.StartPacking(logstore.Packing{MinBytes: minBytes, Linger: u.opts.PackLinger, Obstacle: u.packObstacle, Permit: u.permitPack})
+	u.store.StartPacking(logstore.Packing{MinBytes: minBytes, Linger: u.opts.PackLinger, Blocker: u.packBlocker, Permit: u.permitPack})
 }
 
-func (u *Uploader) packObstacle() error {
+func (u *Uploader) packBlocker() error {
 	o := u.opts.Owner
 	o.mu.Lock()
 	foreign := o.foreign
@@ -70,7 +70,7 @@ func (u *Uploader) permitPack(ctx context.Context) (prefix string, valid logstor
 	return fmt.Sprintf("%s%d-", folder, self), logstore.KeyIs(folderPrefix+folder, []byte(folderOpen)), err
 }
 
-// openFolder returns the folder of the present round, once its packs may get stubs.
+// openFolder returns the folder of the present round, once its packs may get remote references.
 func (o *Owner) openFolder(ctx context.Context) (folder string, err error) {
 	err = update.Run(ctx, o.store, update.CallerCaughtUp, func() error {
 		r := o.currentRound()

@@ -17,7 +17,9 @@ const loadMax = 192 << 20
 
 // isLoadable reports whether the partition may join a group. A lost pack would abort the group's
 // download.
-func (p *duePartition) isLoadable() bool { return p.stubs != nil && p.stubs.stuck == nil && !p.closed }
+func (p *duePartition) isLoadable() bool {
+	return p.remoteRefs != nil && p.remoteRefs.stuck == nil && !p.closed
+}
 
 // awaitGroup postpones this round's merges if their batches cannot stay in memory and more
 // partitions will soon be due. Otherwise each partition would become due separately, and read the

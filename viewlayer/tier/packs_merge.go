@@ -13,21 +13,21 @@ import (
 )
 
 // A merge is an ordinary upload of a partition's records that are in packs. The local start offset
-// then moves past their stubs, and the packs are no longer needed. The node that has written the
-// oldest stub merges, because it has the batches in memory. The leader merges instead if that node
-// is offline, or if the disks are filling up.
+// then moves past their remote references, and the packs are no longer needed. The node that has
+// written the oldest remote reference merges, because it has the batches in memory. The leader
+// merges instead if that node is offline, or if the disks are filling up.
 
-// standInAfter is how long a past round's stubs wait before the leader merges them too. Their
-// writer may be the only node that cannot reach the bucket.
+// standInAfter is how long a past round's remote references wait before the leader merges them too.
+// Their writer may be the only node that cannot reach the bucket.
 const standInAfter = sweepInterval / 2
 
 // stuckPause is the pause between two merges of a partition with a pack that cannot be read.
 const stuckPause = 5 * time.Second
 
-// unmerged is a partition with live records among its stubs.
+// unmerged is a partition with live records among its remote references.
 type unmerged struct {
-	logstore.Range       // from the first of those records to the end of the last stub
-	writer         int32 // the node that wrote the oldest stub, or 0
+	logstore.Range       // from the first of those records to the end of the last remote reference
+	writer         int32 // the node that wrote the oldest remote reference, or 0
 	isOverdue      bool  // a past round's packs cannot be deleted until it is merged
 	isOwn          bool  // this node merges it
 
@@ -66,7 +66,8 @@ func (u *Uploader) findUnmerged() map[logstore.Shard]*unmerged {
 	return all
 }
 
-// findMerges brings u.merges up to date. It reads a stub only where the oldest record has changed.
+// findMerges brings u.merges up to date. It reads a remote reference only where the oldest record
+// has changed.
 func (u *Uploader) findMerges(ctx context.Context) {
 	before := u.merges.byShard
 	u.merges = merges{byShard: u.findUnmerged()}
@@ -112,17 +113,17 @@ func (u *Uploader) isOfPack(err error) bool {
 
 // noteStuck records that a merge could not read a pack.
 func (u *Uploader) noteStuck(p *duePartition, err error) {
-	if p.stubs.stuck == nil {
+	if p.remoteRefs.stuck == nil {
 		u.log.Warnf("packs cannot be merged: %v", p.wrap(err))
 	}
-	p.stubs.stuck, p.stubs.stuckAt = p.wrap(err), u.opts.Now()
+	p.remoteRefs.stuck, p.remoteRefs.stuckAt = p.wrap(err), u.opts.Now()
 }
 
-// planMerge marks a partition's stubs as due when it is time to merge them. They wait until they
-// fill an object as large as their share of the node's memory allows, leaving space for packs that
-// arrive during the upload.
+// planMerge marks a partition's remote references as due when it is time to merge them. They wait
+// until they fill an object as large as their share of the node's memory allows, leaving space for
+// packs that arrive during the upload.
 func (u *Uploader) planMerge(ctx context.Context, p *duePartition) error {
-	sh, m := p.topic.Shards[p.index], p.stubs
+	sh, m := p.topic.Shards[p.index], p.remoteRefs
 	worth := min(max(u.store.PackCacheBytes()/int64(2*u.merges.own), u.opts.ObjectMin), object.MaxSize)
 	if m.isOverdue || m.stuck != nil || !p.topic.WritesDirect() {
 		worth = 1

@@ -13,9 +13,10 @@ import (
 	"github.com/polylog-broker/polylog/logstore/bucket"
 )
 
-// Packs are deleted one round at a time. A sweep closes a past round's folder to new stubs. Once
-// merges and deletions have removed all references to it, the folder is marked for deletion and
-// deleted like a single object. That also removes the packs that never got a stub.
+// Packs are deleted one round at a time. A sweep closes a past round's folder to new remote
+// references. Once merges and deletions have removed all references to it, the folder is marked for
+// deletion and deleted like a single object. That also removes the packs that never got a remote
+// reference.
 
 const (
 	// packsAtOnce is how many packs are listed and deleted at a time.
@@ -37,8 +38,8 @@ func (o *Owner) isRoundOver(r round) bool {
 	return o.isFolderOpen(current) && !slices.ContainsFunc(marks, func(m logstore.PackMark) bool { return m.Folder != current })
 }
 
-// closeFolders stops new stubs for the packs of past rounds, so that a sweep can mark their folders
-// for deletion.
+// closeFolders stops new remote references for the packs of past rounds, so that a sweep can mark
+// their folders for deletion.
 func (o *Owner) closeFolders(ctx context.Context, folders []string) error {
 	var ops []logstore.Op
 	for _, folder := range folders {

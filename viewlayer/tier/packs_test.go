@@ -64,7 +64,7 @@ func (d directLog) expectPacks(n int, when string) {
 	}
 }
 
-func TestAPackOutlastsItsStubsAndKeep(t *testing.T) {
+func TestAPackOutlastsItsRemoteRefsAndKeep(t *testing.T) {
 	d := directOn(newSite(t).newLog(), nil)
 	merged, deleted := d.directTopic(), d.directTopic()
 	d.addStub(merged)
@@ -79,7 +79,7 @@ func TestAPackOutlastsItsStubsAndKeep(t *testing.T) {
 	}
 	d.expectPacks(2, "with a live stub")
 	release()
-	d.expectFloor(merged, 1) // the record behind the last stub stays local
+	d.expectFloor(merged, 1) // the record behind the last remote reference stays local
 	d.sweepAfter(0)
 	d.sweepAfter(testKeep - time.Second)
 	d.expectPacks(2, "before tier.keep has passed")
@@ -211,7 +211,7 @@ func TestTheWriterMergesAndTheLeaderStandsIn(t *testing.T) {
 	d.expectFloor(sh, 7)
 }
 
-func TestStubsOfALocalTopicAreMergedAtOnce(t *testing.T) {
+func TestRemoteRefsOfALocalTopicAreMergedAtOnce(t *testing.T) {
 	d := directOn(newSite(t).newLog(), func(o *UploaderOptions) { o.ObjectMin = 1 << 20 })
 	sh := d.topicWith(0, map[string]string{topic.ConfigRemoteStorage: "false"})
 	d.addStub(sh)

@@ -39,7 +39,7 @@ func (u *Uploader) Vouch(ctx context.Context, self Member) error {
 		return err
 	}
 	put := logstore.Put(self.key(), []byte(self.value()))
-	_, err := u.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{put}, MakesRoom: true})
+	_, err := u.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{put}, FreesSpace: true})
 	return err
 }
 

@@ -50,7 +50,7 @@ func (o *Owner) storeReplaced(ctx context.Context, r round, isReplaced bool) {
 	if isReplaced == o.IsReplaced() {
 		return
 	}
-	t := logstore.Txn{Do: []logstore.Op{logstore.Remove(replacedKey)}, MakesRoom: true}
+	t := logstore.Txn{Do: []logstore.Op{logstore.Remove(replacedKey)}, FreesSpace: true}
 	if isReplaced {
 		t.If, t.Do[0] = []logstore.Condition{logstore.KeyUnchanged(roundKey, r.stored)}, logstore.Put(replacedKey, []byte{1})
 	}

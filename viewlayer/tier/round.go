@@ -120,7 +120,7 @@ func (o *Owner) commitNext(ctx context.Context, r round, sweep bool) (round, err
 	if sweep {
 		r.Sweep, r.Swept = r.Number, r.Time
 	}
-	t := logstore.Txn{If: []logstore.Condition{logstore.KeyUnchanged(roundKey, r.stored)}, MakesRoom: true}
+	t := logstore.Txn{If: []logstore.Condition{logstore.KeyUnchanged(roundKey, r.stored)}, FreesSpace: true}
 	r.stored = encode(r)
 	t.Do = []logstore.Op{logstore.Put(roundKey, r.stored), logstore.Put(sweepKey, decimal(r.Sweep))}
 	_, err := o.store.Commit(ctx, t)

@@ -156,7 +156,7 @@ func (a *attempt) begin(ctx context.Context) error {
 }
 
 func (a *attempt) commitState(ctx context.Context) error {
-	t := logstore.Txn{If: []logstore.Condition{logstore.KeyUnchanged(snapshotKey, a.stored)}, MakesRoom: true}
+	t := logstore.Txn{If: []logstore.Condition{logstore.KeyUnchanged(snapshotKey, a.stored)}, FreesSpace: true}
 	a.stored = encode(a.state)
 	t.Do = []logstore.Op{logstore.Put(snapshotKey, a.stored)}
 	_, err := a.o.store.Commit(ctx, t)

@@ -15,7 +15,7 @@ var errUnadopted = fmt.Errorf("%w: it was started from a standby or an earlier o
 
 // RequireAdoption keeps a log from owning any bucket until Owner.Adopt has succeeded.
 func RequireAdoption(ctx context.Context, store *logstore.Store) error {
-	_, err := store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(unadoptedKey, []byte{1})}, MakesRoom: true})
+	_, err := store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Put(unadoptedKey, []byte{1})}, FreesSpace: true})
 	if err != nil {
 		return err
 	}

@@ -68,7 +68,7 @@ func (o *Owner) noteSweep(err error) {
 
 func (o *Owner) sweep(ctx context.Context) (missing int, err error) {
 	r, err := o.withRound(ctx, o.confirm)
-	stillOpen := r.Sweep // the first round whose packs may get stubs after this sweep
+	stillOpen := r.Sweep // the first round whose packs may get remote references after this sweep
 	if err == nil && o.isRoundOver(r) {
 		r, err = o.advance(ctx, true)
 		o.swept = o.swept || err == nil
@@ -155,7 +155,7 @@ func (o *Owner) reportMissing(ctx context.Context, missing []logstore.RemoteObje
 		o.log.Errorf("objects with live records are missing from the bucket or have the wrong size: %d, among them %s; "+
 			"'polylog tier check' names their topics", len(missing), strings.Join(names, ", "))
 	}
-	_, err := o.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{op}, MakesRoom: true})
+	_, err := o.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{op}, FreesSpace: true})
 	return err
 }
 
@@ -168,7 +168,7 @@ func (o *Owner) dating(permit Round, names []string) (logstore.Txn, error) {
 	if state.Attempt == "" || state.Round < r.Number {
 		d.Round-- // this round's snapshot has not begun yet
 	}
-	t := logstore.Txn{If: []logstore.Condition{permit.Condition()}, MakesRoom: true}
+	t := logstore.Txn{If: []logstore.Condition{permit.Condition()}, FreesSpace: true}
 	value := encode(d)
 	for _, name := range names {
 		t.Do = append(t.Do, logstore.Put(deadPrefix+name, value))
@@ -320,7 +320,7 @@ func (o *Owner) deleteDue(ctx context.Context, permit Round) error {
 		if err := o.checkPermit(ctx, permit); err != nil {
 			return err
 		}
-		t := logstore.Txn{MakesRoom: true}
+		t := logstore.Txn{FreesSpace: true}
 		for _, name := range batch {
 			if packRound(o.opts.Cluster, name) > 0 {
 				err = o.removeFolder(ctx, permit, name)

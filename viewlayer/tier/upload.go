@@ -156,12 +156,12 @@ func (u *Uploader) round(ctx context.Context, leads bool) (next time.Duration) {
 
 // duePartition is a partition with enough records for an object.
 type duePartition struct {
-	topic  *topic.Topic
-	index  int
-	before int64 // the records below this offset are due
-	bytes  int64
-	least  int64     // the size of its smallest object
-	stubs  *unmerged // nil unless the upload is a merge
+	topic      *topic.Topic
+	index      int
+	before     int64 // the records below this offset are due
+	bytes      int64
+	least      int64     // the size of its smallest object
+	remoteRefs *unmerged // nil unless the upload is a merge
 
 	running int   // uploads in progress
 	planned int64 // the expected size of the running uploads
@@ -189,9 +189,9 @@ func (u *Uploader) survey(ctx context.Context) (due []*duePartition, failed erro
 			continue
 		}
 		for i, sh := range t.Shards {
-			isOwn, stubs := u.leads && moves, u.merges.byShard[sh]
-			if stubs != nil {
-				isOwn = stubs.isOwn
+			isOwn, remoteRefs := u.leads && moves, u.merges.byShard[sh]
+			if remoteRefs != nil {
+				isOwn = remoteRefs.isOwn
 			}
 			if !isOwn {
 				continue
@@ -202,12 +202,12 @@ func (u *Uploader) survey(ctx context.Context) (due []*duePartition, failed erro
 			if clocks[sh] = u.clocks[sh]; clocks[sh] == nil {
 				clocks[sh] = &topic.ArrivalClock{}
 			}
-			p := duePartition{topic: t, index: i, least: u.opts.ObjectMin, stubs: stubs}
+			p := duePartition{topic: t, index: i, least: u.opts.ObjectMin, remoteRefs: remoteRefs}
 			var err error
 			if moves {
 				err = u.planMove(ctx, &p, clocks[sh])
 			}
-			if err == nil && stubs != nil {
+			if err == nil && remoteRefs != nil {
 				err = u.planMerge(ctx, &p)
 			}
 			if err == nil && p.bytes > 0 {

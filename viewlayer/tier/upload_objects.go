@@ -51,7 +51,7 @@ func (u *Uploader) upload(ctx context.Context, due []*duePartition) (moved bool,
 		running--
 		u.finish(up)
 		moved = moved || up.moved
-		if up.of.stubs != nil && u.isOfPack(up.err) {
+		if up.of.remoteRefs != nil && u.isOfPack(up.err) {
 			u.noteStuck(up.of, up.err)
 		} else if errtype.Is[*logstore.BucketError](up.err) {
 			stopped = cmp.Or(stopped, up.of.wrap(up.err))
@@ -108,7 +108,7 @@ func (u *Uploader) begin(ctx context.Context, p *duePartition, ended chan<- *obj
 	up := &objectUpload{of: p, planned: min(p.bytes-p.planned, how.MaxBytes), began: u.opts.Now()}
 	p.running, p.planned, p.loaded = p.running+1, p.planned+up.planned, p.loaded-up.planned
 	u.opts.Spawn(func() {
-		if p.stubs == nil {
+		if p.remoteRefs == nil {
 			u.opts.Owner.uploading.Add(1)
 			defer u.opts.Owner.uploading.Add(-1)
 		}
@@ -138,8 +138,8 @@ func (u *Uploader) finish(up *objectUpload) {
 		u.opts.Owner.noteWrite(up.err)
 		u.width = 1
 	case up.moved:
-		if p.stubs != nil {
-			p.stubs.stuck = nil
+		if p.remoteRefs != nil {
+			p.remoteRefs.stuck = nil
 		}
 		u.opts.Owner.noteWrite(nil)
 		u.adaptWidth(u.opts.Now().Sub(up.began))

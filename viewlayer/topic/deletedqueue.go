@@ -71,7 +71,7 @@ func (c *Catalog) EndGeneration(ctx context.Context, t *Topic, declared map[stri
 		return err
 	}
 	next, unended := *t, int64(0)
-	txn := logstore.Txn{If: append([]logstore.Condition{t.Unchanged()}, also.If...), Do: also.Do, MakesRoom: true}
+	txn := logstore.Txn{If: append([]logstore.Condition{t.Unchanged()}, also.If...), Do: also.Do, FreesSpace: true}
 	if t.IsDeclared() {
 		next, unended = *c.deletedQueue(t, declared), c.countUnended(ctx, t)
 		ending := c.endingCutover(t)

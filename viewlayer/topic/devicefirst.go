@@ -88,5 +88,5 @@ func (c *Catalog) noteDeviceMessages(was, adopted *Topic) {
 // protocol use it, and mqtt.topic is not set to allow or deny access for devices.
 func (t *Topic) IsSharedWithDevices() bool {
 	_, isChosen := t.Config[ConfigMQTT]
-	return t.Implicit == ImplicitMQTT && t.isLasting() && !isChosen && t.Name != message.OtherTopic
+	return t.Implicit == ImplicitMQTT && t.isPermanent() && !isChosen && t.Name != message.OtherTopic
 }

@@ -46,7 +46,7 @@ func (c *Catalog) NoteTopicSearch(ctx context.Context, namespace string) {
 
 func (c *Catalog) storeTopicSearch(ctx context.Context, namespace string) error {
 	put := logstore.Put(searchedPrefix+namespace, binary.AppendVarint(nil, c.now().UnixMilli()))
-	_, err := c.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{put}, Wait: logstore.Relaxed, MakesRoom: true})
+	_, err := c.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{put}, Wait: logstore.Relaxed, FreesSpace: true})
 	return err
 }
 
@@ -84,7 +84,7 @@ func (c *Catalog) ForgetTopicSearches(ctx context.Context) error {
 		if value, ok := c.store.Get(key); ok && !c.isRecent(key, c.discoveryTime) {
 			_, err := c.store.Commit(ctx, logstore.Txn{
 				If: []logstore.Condition{logstore.KeyIs(key, value)}, Do: []logstore.Op{logstore.Remove(key)},
-				Wait: logstore.Relaxed, MakesRoom: true,
+				Wait: logstore.Relaxed, FreesSpace: true,
 			})
 			if err != nil && !errors.Is(err, logstore.ErrConflict) {
 				return err

@@ -79,7 +79,7 @@ func (c *Catalog) storeFetched(ctx context.Context, t *Topic) error {
 		}
 		_, err = c.store.Commit(ctx, logstore.Txn{
 			If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{logstore.Put(t.fetchedKey(), binary.AppendUvarint(nil, uint64(c.now().UnixMilli())))},
-			Wait: logstore.Relaxed, MakesRoom: true,
+			Wait: logstore.Relaxed, FreesSpace: true,
 		})
 		return err
 	})

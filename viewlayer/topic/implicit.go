@@ -68,7 +68,7 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 	adopted.keepNotes(t, overridden)
 	adopted.ID, adopted.Created, adopted.Adopted = t.ID, t.Created, true
 	if t.IsDeletedQueue() && adopted.isTemporary() {
-		adopted.Adopted = false // the mark would make the queue lasting
+		adopted.Adopted = false // the mark would make the queue permanent
 	} else if !t.LogAppendTime() {
 		adopted.arrivals, adopted.AdoptedAt = c.arrivalsUntilNow(t)
 	}
@@ -127,7 +127,7 @@ func (p *Priorities) laidOver(partitions int) *Priorities {
 // one that a client of another protocol has used (reliance.go). The conditions hold while the topic
 // remains abandoned.
 func (c *Catalog) IsAbandoned(t *Topic, d Defaults) (still []logstore.Condition, abandoned bool) {
-	if t.Implicit != ImplicitMQTT || len(t.Config) > 0 || t.policyChanged || t.isLasting() || d.Retention < 0 ||
+	if t.Implicit != ImplicitMQTT || len(t.Config) > 0 || t.policyChanged || t.isPermanent() || d.Retention < 0 ||
 		c.now().UnixMilli()-t.Created < d.Retention.Milliseconds() || len(t.Shards) > logstore.MaxConditions/2 {
 		return nil, false
 	}

@@ -98,7 +98,7 @@ func (c *Catalog) markImporting(ctx context.Context, t *Topic, importing bool, a
 	marked := *t
 	marked.Importing, marked.Implicit = importing, Explicit // so that no queue adopts the topic
 	_, err := c.store.Commit(ctx, logstore.Txn{
-		If: []logstore.Condition{t.Unchanged()}, Do: append(also, logstore.Put(t.key, marked.encode(len(t.Shards)))), MakesRoom: true,
+		If: []logstore.Condition{t.Unchanged()}, Do: append(also, logstore.Put(t.key, marked.encode(len(t.Shards)))), FreesSpace: true,
 	})
 	c.changed(t)
 	return err

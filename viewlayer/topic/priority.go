@@ -155,7 +155,7 @@ func (c *Catalog) addPriority(t *Topic, level uint8) error {
 func (c *Catalog) addition(t *Topic, level uint8) (logstore.Txn, error) {
 	p, grown := t.Priorities, *t
 	grown.Priorities = &Priorities{Max: p.Max, Default: p.Default, Of: append(slices.Clip(p.Of), level)}
-	txn := logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Wait: logstore.Relaxed, MakesRoom: true}
+	txn := logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Wait: logstore.Relaxed, FreesSpace: true}
 	partitions := len(p.Of) + 1
 	err := c.addPartitions(&txn, t, partitions)
 	txn.Do = append(txn.Do, logstore.Put(t.key, grown.encode(partitions)))

@@ -65,7 +65,7 @@ func openRacer(t *testing.T, store *logstore.Store, _ string) racetest.Steps {
 		"move":   on(func(t *Topic, _ string) any { return c.MarkMoved(ctx, t, "g", logstore.Txn{}) }),
 		"delete": on(func(t *Topic, _ string) any { return c.Delete(ctx, t) }),
 		"adopt":  on(func(t *Topic, _ string) any { return racetest.ErrorOf(c.Adopt(ctx, t, spec)) }),
-		"last":   on(func(t *Topic, _ string) any { return racetest.ErrorOf(c.MakeLasting(ctx, t)) }),
+		"last":   on(func(t *Topic, _ string) any { return racetest.ErrorOf(c.MakePermanent(ctx, t)) }),
 		"impose": on(func(t *Topic, _ string) any {
 			return c.Impose(ctx, []Imposition{{Topic: t, Imposed: &Imposed{Applied: "p"}}}, logstore.Txn{})
 		}),
@@ -100,7 +100,7 @@ func openRacer(t *testing.T, store *logstore.Store, _ string) racetest.Steps {
 			return decodeProgress(stored)
 		}),
 		"show": on(func(t *Topic, _ string) any {
-			return fmt.Sprint(t.Config, len(t.Shards), t.Importing, t.MovedTo, t.Implicit, t.isLasting())
+			return fmt.Sprint(t.Config, len(t.Shards), t.Importing, t.MovedTo, t.Implicit, t.isPermanent())
 		}),
 	}
 }

@@ -113,7 +113,7 @@ func (c *Catalog) IsAutomatic(t *Topic) bool {
 func (c *Catalog) KeepsMarks() bool { return c.automatic }
 
 // MarkReaders gives a fresh mark to those topics that want one, durably. group names the consumer
-// group that reads them, or is "". A group also makes a transient queue lasting. If MarkReaders
+// group that reads them, or is "". A group also makes a transient queue permanent. If MarkReaders
 // fails, the reader's request must fail with an error that makes the client retry. It usually only
 // compares a few fields.
 func (c *Catalog) MarkReaders(ctx context.Context, group string, topics ...*Topic) error {
@@ -140,7 +140,7 @@ func (c *Catalog) MarkReaders(ctx context.Context, group string, topics ...*Topi
 						next.notes.Retired = ""
 					}
 					if mustLast(t) {
-						next.markLasting()
+						next.markPermanent()
 					}
 					marked = append(marked, next)
 				}
@@ -173,7 +173,7 @@ func (c *Catalog) storeReaderMarks(ctx context.Context, marked ...*Topic) error 
 	if len(marked) == 0 {
 		return nil
 	}
-	txn := logstore.Txn{MakesRoom: true}
+	txn := logstore.Txn{FreesSpace: true}
 	for _, t := range marked {
 		txn.If = append(txn.If, t.Unchanged())
 		txn.Do = append(txn.Do, logstore.Put(t.key, t.encode(len(t.Shards))))

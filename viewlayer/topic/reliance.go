@@ -13,8 +13,8 @@ import (
 )
 
 // Producers and plain fetches store no key that says who depends on a topic. Their first use
-// therefore marks the topic as lasting (lasting.go). Most uses are on paths that must not block, so
-// they are only noted in memory. The mark is stored within a second.
+// therefore marks the topic as permanent (permanent.go). Most uses are on paths that must not
+// block, so they are only noted in memory. The mark is stored within a second.
 
 // Reliance says what a client depends on without being able to declare it.
 type Reliance uint8
@@ -35,7 +35,7 @@ const (
 // on. A transient queue guarantees nothing to clients that read it without consuming.
 func (t *Topic) lacksMarkFor(r Reliance) bool {
 	if t.Implicit == ImplicitMQTT {
-		return !t.isLasting()
+		return !t.isPermanent()
 	}
 	if r == OnRecords {
 		return t.IsDeclared() && !t.Hidden && !t.OutlivesRestart()
@@ -98,15 +98,15 @@ func (c *Catalog) StoreReliances(ctx context.Context) error {
 	return errors.Join(c.storeNotedFetches(ctx), c.storeNotedSearches(ctx))
 }
 
-// storeMarks marks topics as lasting, and skips deleted topics.
+// storeMarks marks topics as permanent, and skips deleted topics.
 func (c *Catalog) storeMarks(ctx context.Context, topics []*Topic) error {
 	return update.Run(ctx, c.store, update.CallerCaughtUp, func() error {
-		txn := logstore.Txn{Wait: logstore.Relaxed, MakesRoom: true}
+		txn := logstore.Txn{Wait: logstore.Relaxed, FreesSpace: true}
 		var unmarked []*Topic
 		for _, t := range topics {
-			if t, err := c.Current(t); err == nil && !t.isLasting() {
+			if t, err := c.Current(t); err == nil && !t.isPermanent() {
 				unmarked = append(unmarked, t)
-				txn.If, txn.Do = append(txn.If, t.Unchanged()), append(txn.Do, t.putLasting())
+				txn.If, txn.Do = append(txn.If, t.Unchanged()), append(txn.Do, t.putPermanent())
 			}
 		}
 		if len(unmarked) == 0 {

@@ -22,7 +22,7 @@ func (c *Catalog) RemoveRange(ctx context.Context, t *Topic, sh logstore.Shard, 
 	if err != nil {
 		return 0, err
 	}
-	if _, err := c.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Delete(sh, r)}, MakesRoom: true}); err != nil {
+	if _, err := c.store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.Delete(sh, r)}, FreesSpace: true}); err != nil {
 		return 0, err
 	}
 	t.End(EndRemoved, Dropped, n)

@@ -149,18 +149,18 @@ func (c *Contents) NoteHeader(name, value []byte) {
 	*id = value
 }
 
-// SchemaCheck validates a record against a rule. The error is a *MisfitError, or the store's. If
+// SchemaCheck validates a record against a rule. The error is a *ViolationError, or the store's. If
 // the record needs a schema ID header and may get one, the result is the value of its
 // HeaderValueSchema. A SchemaCheck is used by one goroutine, for the records of one transaction.
 type SchemaCheck func(c Contents, mayStamp bool) (stamp []byte, err error)
 
-// MisfitError describes a record's schema violation.
-type MisfitError struct {
+// ViolationError describes a record's schema violation.
+type ViolationError struct {
 	Reason string
 	IsSlow bool // the check timed out, so the sender's further records should not be checked
 }
 
-func (e *MisfitError) Error() string { return e.Reason }
+func (e *ViolationError) Error() string { return e.Reason }
 
 // Outcome is what happened to a message that violated a schema.
 type Outcome string
@@ -172,8 +172,8 @@ const (
 	Counted  Outcome = "counted"
 )
 
-// Misfit is a schema violation: a message that is invalid under its topic's schema.
-type Misfit struct {
+// Violation is a schema violation: a message that is invalid under its topic's schema.
+type Violation struct {
 	Topic     *Topic
 	Outcome   Outcome
 	Reason    string
@@ -181,16 +181,16 @@ type Misfit struct {
 	Bytes     int
 }
 
-// NewMisfit returns a schema violation that shares no memory with the body.
-func NewMisfit(t *Topic, outcome Outcome, why error, body []byte) Misfit {
+// NewViolation returns a schema violation that shares no memory with the body.
+func NewViolation(t *Topic, outcome Outcome, why error, body []byte) Violation {
 	const kept = 256
-	return Misfit{t, outcome, why.Error(), append([]byte{}, body[:min(len(body), kept)]...), len(body)}
+	return Violation{t, outcome, why.Error(), append([]byte{}, body[:min(len(body), kept)]...), len(body)}
 }
 
 // Schemas is the view that knows the schemas. Its methods may be called from any goroutine.
 type Schemas interface {
 	Check(namespace string, r *SchemaRule) SchemaCheck
-	Note(Misfit)
+	Note(Violation)
 }
 
 // AttachSchemas sets the registry that validates the topics' records. Call it before publishing.
@@ -214,17 +214,17 @@ func (t *Topic) Schemas() Schemas {
 
 type noSchemas struct{}
 
-func (noSchemas) Note(Misfit) {}
+func (noSchemas) Note(Violation) {}
 
 func (noSchemas) Check(string, *SchemaRule) SchemaCheck {
 	return func(Contents, bool) ([]byte, error) {
-		return nil, &MisfitError{Reason: "this broker has no schema registry"}
+		return nil, &ViolationError{Reason: "this broker has no schema registry"}
 	}
 }
 
-// WhyNoMisfits says why the topic cannot accept the schema violations that another topic diverts,
-// or returns "".
-func (t *Topic) WhyNoMisfits() string {
+// WhyNoViolations says why the topic cannot accept the schema violations that another topic
+// diverts, or returns "".
+func (t *Topic) WhyNoViolations() string {
 	switch {
 	case t.IsReadOnly():
 		return "is internal"

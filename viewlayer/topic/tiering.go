@@ -98,15 +98,16 @@ func (c *Catalog) checkRouting(t *Topic, config map[string]string) error {
 	return nil
 }
 
-// An upload's stub can be committed between those checks and the change, because it only requires
-// an unchanged topic. The change therefore requires that the topic has no new record. On a topic
-// with continuous writes, it is refused after unwrittenAttempts attempts.
+// An upload's remote reference can be committed between those checks and the change, because it
+// only requires an unchanged topic. The change therefore requires that the topic has no new record.
+// On a topic with continuous writes, it is refused after unwrittenAttempts attempts.
 const unwrittenAttempts = 3
 
-const stubsUnderWay = "records may still be uploading to the bucket; set remote.write=local first"
+const remoteRefsUnderWay = "records may still be uploading to the bucket; set remote.write=local first"
 
-// forbidsStubs returns the setting by which a direct topic would begin to compact or route, or "".
-func (t *Topic) forbidsStubs(config map[string]string) string {
+// forbidsRemoteRefs returns the setting by which a direct topic would begin to compact or route, or
+// "".
+func (t *Topic) forbidsRemoteRefs(config map[string]string) string {
 	switch {
 	case !t.WritesDirect():
 	case (&Topic{Config: config}).Compacts():
@@ -153,10 +154,10 @@ func (t *Topic) Tiering(d Defaults) (moves bool, reason string) {
 }
 
 // WritesDirect reports whether the topic's large writes go straight to the bucket.
-func (t *Topic) WritesDirect() bool { return t.asksDirect && t.DirectObstacle() == "" }
+func (t *Topic) WritesDirect() bool { return t.asksDirect && t.DirectBlocker() == "" }
 
-// DirectObstacle returns why remote.write=direct has no effect on the topic, or "".
-func (t *Topic) DirectObstacle() string {
+// DirectBlocker returns why remote.write=direct has no effect on the topic, or "".
+func (t *Topic) DirectBlocker() string {
 	if !t.asksDirect {
 		return ""
 	}

@@ -47,8 +47,8 @@ func TestWhichTopicsWriteDirect(t *testing.T) {
 		"the queue has a length limit":   {Config: configOf(on), Overflow: DropHead},
 		"the queue deduplicates":         {Config: configOf(on), DedupWindow: 1},
 	} {
-		if p := spec.Preview(); p.WritesDirect() != (reason == "") || p.DirectObstacle() != reason {
-			t.Errorf("%+v: got %v, %q", spec, p.WritesDirect(), p.DirectObstacle())
+		if p := spec.Preview(); p.WritesDirect() != (reason == "") || p.DirectBlocker() != reason {
+			t.Errorf("%+v: got %v, %q", spec, p.WritesDirect(), p.DirectBlocker())
 		}
 	}
 }
@@ -116,7 +116,7 @@ func TestLocalRetention(t *testing.T) {
 	}
 }
 
-func TestStubsForbidSettingsThatWouldReadThem(t *testing.T) {
+func TestRemoteRefsForbidSettingsThatWouldReadThem(t *testing.T) {
 	t.Parallel()
 	s, err := logstore.Open(logstore.Options{Dir: "log", FS: vfs.NewMem(), Bucket: buckettest.NewMemory()})
 	if err != nil {

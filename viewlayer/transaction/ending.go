@@ -36,7 +36,7 @@ type written struct {
 
 func (c *Coordinator) newEnding(e *entry, next state, commit bool) *ending {
 	// An open transaction stops consumers from freeing space, so it must end even on a full disk.
-	return &ending{Coordinator: c, e: e, next: next, commit: commit, txn: logstore.Txn{If: e.unchanged(), MakesRoom: true}}
+	return &ending{Coordinator: c, e: e, next: next, commit: commit, txn: logstore.Txn{If: e.unchanged(), FreesSpace: true}}
 }
 
 // run ends the members durably, and ends the transaction together with the last ones.

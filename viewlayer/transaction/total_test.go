@@ -24,7 +24,7 @@ func (d *shrinkingDisk) Free(string) (int64, error) { return d.free.Load(), nil 
 // routeTo routes each batch as one message.
 type routeTo Partition
 
-func (r routeTo) RouteBatch(_ context.Context, p *publish.Produced, to *publish.Gathering, nowMillis int64) ([]logstore.Condition, error) {
+func (r routeTo) RouteBatch(_ context.Context, p *publish.Produced, to *publish.WriteBatch, nowMillis int64) ([]logstore.Condition, error) {
 	to.AddRecord(r.Topic, Partition(r).shard(), nowMillis, nil, make([]byte, p.Batch.Len()), nil)
 	return nil, nil
 }
@@ -44,7 +44,7 @@ func TestARoutedCommitPassesTheDiskAlarmAndEndsItsTotal(t *testing.T) {
 	_, err = f.store.Commit(t.Context(), logstore.Txn{Do: []logstore.Op{logstore.Put(total, nil)}})
 	f.must(err)
 	disk.free.Store(90 << 20)
-	seed.Await(t, "the disk alarm", func() bool { return f.store.Room().Alarm })
+	seed.Await(t, "the disk alarm", func() bool { return f.store.FreeSpace().Alarm })
 	if err := f.write(p, Partition{Topic: routed}, 1); !errors.As(err, new(*logstore.DiskFullError)) {
 		t.Fatalf("a batch during the alarm: %v", err)
 	}

@@ -59,7 +59,7 @@ var binaryData = sync.OnceValue(func() []byte {
 	return data
 })
 
-// schema is what the bodies fit unless they are misfits.
+// schema is what the bodies fit unless they are schema violations.
 const schema = `{"type":"object","properties":{"fits":{"const":true}},"required":["fits"]}`
 
 // reader is somebody who is owed each message of a flow: the queue with all of its consumers

@@ -43,7 +43,7 @@ type drawer struct {
 	// lean is one flow with few clients. Features and faults cost little and messages much, so such
 	// a history tries a mixture for a part of the price.
 	lean bool
-	// steady makes the flows queues that can be dealt.
+	// steady makes the flows queues that can be assigned.
 	steady bool
 }
 

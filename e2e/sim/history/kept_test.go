@@ -21,7 +21,7 @@ import (
 // boundLevel is the first level of the MQTT topics that reach a queue through amq.topic.
 const boundLevel = "bound"
 
-// obstacles are the features that keep dead letters from their queue.
+// blockers are the features that keep dead letters from their queue.
 var obstacles = []string{"dead-missing", "dead-unbound", "dead-full"}
 
 // letterExchange is the queue's dead-letter exchange.

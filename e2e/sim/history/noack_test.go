@@ -16,7 +16,7 @@ import (
 // reader "no-ack" ends most visits with a cancel, after which nothing may be missing.
 
 // addNoAck draws the reader "no-ack", and the scene "call" most often where a cluster deals. Few
-// queues get the reader, because it prevents dealing, leaves no backlog, and its breaks excuse
+// queues get the reader, because it prevents dispatch on append, leaves no backlog, and its breaks excuse
 // losses.
 func (d *drawer) addNoAck() {
 	every := 8
@@ -156,7 +156,7 @@ func callService(s scene, hold time.Duration) {
 			}
 		}()
 		caller, err := v.listenOn(pick(v.rand, "", directReplies))
-		// A queue is dealt only some time after its consumer has come.
+		// A queue is assigned only some time after its consumer has come.
 		for next, end := 0, time.Now().Add(time.Second+hold); err == nil && time.Now().Before(end); {
 			count := pick(v.rand, 1, 1, 5)
 			err, next = caller.call(service.queue, next, next+count), next+count

@@ -10,17 +10,17 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
-// A cluster deals only to workers that wait at a calm queue (docs/internals/queues.md#dealing).
+// A cluster deals only to workers that wait at a calm queue (docs/internals/queues.md#dispatch-on-append).
 // Most histories have a feature that forbids it, or workers that keep requeueing and leaving. In a
-// steady history most messages are dealt, so that the faults meet claims of that kind.
+// steady history most messages are assigned, so that the faults meet claims of that kind.
 
 // steadyEvery is how many histories of three nodes there are for a steady one.
 const steadyEvery = 3
 
-// undealt are the features with which a queue is never dealt. A quorum queue has priorities here.
+// undealt are the features with which a queue is never assigned. A quorum queue has priorities here.
 var undealt = []string{"priority", "quorum", "partitions", "tail", "single", "ttl", "drop-head", "reject", "direct"}
 
-// dealable returns the kinds of clients beside which a queue can be dealt.
+// dealable returns the kinds of clients beside which a queue can be assigned.
 func dealable(table map[string]clientKind) map[string]clientKind {
 	table = maps.Clone(table)
 	maps.DeleteFunc(table, func(_ string, kind clientKind) bool { return kind.transacts || kind.takes && kind.hasLocks })
@@ -34,7 +34,7 @@ func (d *drawer) addWaitingWorkers(f *flow) {
 	}
 }
 
-// countMetric adds a node's dealt or slid messages to the summary. It misses the last moments of a
+// countMetric adds a node's assigned or slid messages to the summary. It misses the last moments of a
 // process.
 func (w *world) countMetric(b *harness.Broker, name string) {
 	for last := 0.0; ; time.Sleep(2 * time.Second) {
@@ -52,7 +52,7 @@ func (w *world) countMetric(b *harness.Broker, name string) {
 	}
 }
 
-func TestASteadyQueueIsDealtThroughAKill(t *testing.T) {
+func TestASteadyQueueIsAssignedThroughAKill(t *testing.T) {
 	t.Parallel()
 	sim.Needed(t)
 	const clients = "write a amqp; write a kafka; read a amqp; read a amqp10; read a stomp"

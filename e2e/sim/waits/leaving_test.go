@@ -12,7 +12,7 @@ import (
 
 const directReplies = "amq.rabbitmq.reply-to"
 
-// settling is long enough for the log to start dealing to a new consumer.
+// settling is long enough for the log to start dispatch on append to a new consumer.
 const settling = 2 * time.Second
 
 func consumeReplies(s *stand) operation {

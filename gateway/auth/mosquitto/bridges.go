@@ -19,7 +19,7 @@ type Bridge struct {
 	Addresses     []string
 	CA, Cert, Key string
 	Warnings      []string
-	Obstacle      string // why the bridge cannot be converted to a link, or ""
+	Blocker       string // why the bridge cannot be converted to a link, or ""
 
 	user, password                    string
 	isTLS                             bool
@@ -214,8 +214,8 @@ var bridgeOptions = map[string]bridgeOption{
 	},
 	"bridge_insecure": warnUnless("false", "the remote's certificate must have its host name, whatever bridge_insecure says"),
 	"start_type":      warnUnless("automatic", "start_type, idle_timeout and threshold have no effect: the bridge stays connected, and always reconnects"),
-	"bridge_psk":      obstacle("links have no TLS with pre-shared keys"),
-	"bridge_alpn":     obstacle("links have no ALPN; use the remote's own port for MQTT, and remove bridge_alpn"),
+	"bridge_psk":      blocker("links have no TLS with pre-shared keys"),
+	"bridge_alpn":     blocker("links have no ALPN; use the remote's own port for MQTT, and remove bridge_alpn"),
 
 	"bridge_tls_version":         warnUnless("tlsv1.2", "bridge_tls_version has no effect: the bridge negotiates TLS 1.2 or 1.3"),
 	"bridge_attempt_unsubscribe": warnUnless("true", "bridge_attempt_unsubscribe has no effect: the bridge discards messages that match no incoming topic"),
@@ -286,9 +286,9 @@ func warnUnless(usual, warning string) bridgeOption {
 	}
 }
 
-func obstacle(why string) bridgeOption {
+func blocker(why string) bridgeOption {
 	return func(b *Bridge, _ string) error {
-		b.Obstacle = why
+		b.Blocker = why
 		return nil
 	}
 }

@@ -101,7 +101,7 @@ func TranslateDynamicSecurity(file []byte) (t Translation, err error) {
 	}
 	for _, c := range f.Clients {
 		who := fmt.Sprintf("the user %.255q", c.Username)
-		if why := c.obstacle(); why != "" {
+		if why := c.blocker(); why != "" {
 			t.Left = append(t.Left, Left{who, why})
 			continue
 		}
@@ -160,8 +160,8 @@ func (c dynamicClient) hash() string {
 	return cmp.Or(c.Encoded, fmt.Sprintf("$7$%d$%s$%s", c.Iterations, c.Salt, c.Password))
 }
 
-// obstacle says why a client cannot become a user, or returns "".
-func (c dynamicClient) obstacle() string {
+// blocker says why a client cannot become a user, or returns "".
+func (c dynamicClient) blocker() string {
 	if !fitsLine(c.Username) || c.Username[0] == '#' || (&access.User{Name: c.Username}).Check() != nil {
 		return "its name cannot stand in Mosquitto's files, or is not allowed here"
 	}

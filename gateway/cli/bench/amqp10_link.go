@@ -58,7 +58,7 @@ func (a *AMQP10) dial10(ctx context.Context, r *round, node int, links ...*wire.
 		return nil, err
 	}
 	l := &link10{conn: conn, r: r, out: []byte(wire.HeaderSASL)}
-	l.in = stream.NewReader(l, frameMaxWish)
+	l.in = stream.NewReader(l, frameMaxRequested)
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	conn.SetDeadline(time.Now().Add(r.load.Patience)) // the read fails too
 	err = l.open(n)
@@ -94,7 +94,7 @@ func (l *link10) open(n *amqpNode) error {
 	if err := l.header(wire.HeaderAMQP); err != nil {
 		return err
 	}
-	l.tell(&wire.Open{ContainerID: "polylog bench", Hostname: "vhost:" + n.vhost, MaxFrameSize: frameMaxWish})
+	l.tell(&wire.Open{ContainerID: "polylog bench", Hostname: "vhost:" + n.vhost, MaxFrameSize: frameMaxRequested})
 	open, err := await10[*wire.Open](l)
 	if err != nil {
 		return err
@@ -102,7 +102,7 @@ func (l *link10) open(n *amqpNode) error {
 	if open.IdleTimeout > 0 {
 		l.beat(time.Duration(open.IdleTimeout) * time.Millisecond / 2)
 	}
-	l.frameMax = int(min(open.MaxFrameSize, frameMaxWish))
+	l.frameMax = int(min(open.MaxFrameSize, frameMaxRequested))
 	l.tell(&wire.Begin{IncomingWindow: endlessWindow, OutgoingWindow: endlessWindow, HandleMax: math.MaxUint16})
 	if l.begin, err = await10[*wire.Begin](l); err == nil {
 		l.nextIn = l.begin.NextOutgoingID
@@ -152,7 +152,7 @@ func (l *link10) next() (p wire.Performative, payload []byte, err error) {
 		var b []byte
 		var h wire.FrameHeader
 		if b, err = l.in.Peek(wire.FrameHeaderSize); err == nil {
-			h, err = wire.ParseFrameHeader(b, frameMaxWish)
+			h, err = wire.ParseFrameHeader(b, frameMaxRequested)
 		}
 		if err == nil {
 			b, err = l.in.Take(int(h.Size))

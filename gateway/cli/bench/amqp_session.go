@@ -15,9 +15,10 @@ import (
 
 const (
 	theChannel = 1 // each connection has only one channel
-	// writeBytes is the size of a producer's writes. frameMaxWish is the frame size that it requests.
-	writeBytes   = 64 << 10
-	frameMaxWish = 128 << 10
+	// writeBytes is the size of a producer's writes. frameMaxRequested is the frame size that it
+	// requests.
+	writeBytes        = 64 << 10
+	frameMaxRequested = 128 << 10
 )
 
 // session is a client's AMQP connection with one channel. For efficiency, it reads many frames per
@@ -78,8 +79,8 @@ func (a *AMQP) dial(ctx context.Context, r *round, node int) (*session, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &session{conn: conn, r: r, patience: r.load.Patience, frameMax: frameMaxWish, out: []byte(wire.Header0091)}
-	s.frames = wire.NewReader(stream.NewReader(s, frameMaxWish), frameMaxWish)
+	s := &session{conn: conn, r: r, patience: r.load.Patience, frameMax: frameMaxRequested, out: []byte(wire.Header0091)}
+	s.frames = wire.NewReader(stream.NewReader(s, frameMaxRequested), frameMaxRequested)
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer stop()
 	if err := s.open(&a.nodes[node]); err != nil {
@@ -117,7 +118,7 @@ func (s *session) open(n *amqpNode) error {
 		return err
 	}
 	if tune.FrameMax > 0 {
-		s.frameMax = int(min(int64(tune.FrameMax), frameMaxWish))
+		s.frameMax = int(min(int64(tune.FrameMax), frameMaxRequested))
 	}
 	s.tell(0, &wire.ConnectionTuneOk{ChannelMax: theChannel, FrameMax: uint32(s.frameMax)}) // no heartbeats: a round is short
 	s.tell(0, &wire.ConnectionOpen{VirtualHost: []byte(n.vhost)})

@@ -187,7 +187,7 @@ func (a *AMQP) envelope(r *round, producer, binding int) (frames []byte, err err
 		binary.BigEndian.PutUint16(properties, flags|message.FlagPriority)
 		properties = append(properties, byte(binding))
 	}
-	header := wire.AppendContent(nil, theChannel, properties, nil, frameMaxWish)
+	header := wire.AppendContent(nil, theChannel, properties, nil, frameMaxRequested)
 	// The body's size follows class and weight (AMQP 4.2.6.1).
 	binary.BigEndian.PutUint64(header[payloadAt+4:], uint64(r.load.Size))
 	return append(publish.AppendFrame(nil, theChannel), header...), nil

@@ -130,7 +130,7 @@ func (c *Comparison) rowsOf(name, is string, ours, theirs *tally) []logbench.Row
 	row := func(what string, unit logbench.Unit, a, b []float64) logbench.Row {
 		return logbench.Row{
 			Name: name + what, Is: is,
-			Measured: logbench.Figure{Value: logbench.Median(a), Unit: unit}, Against: logbench.Figure{Value: logbench.Median(b), Unit: unit},
+			Measured: logbench.Measurement{Value: logbench.Median(a), Unit: unit}, Against: logbench.Measurement{Value: logbench.Median(b), Unit: unit},
 		}
 	}
 	rows := []logbench.Row{row("rate", logbench.MessagesPerSecond, ours.rates, theirs.rates)}

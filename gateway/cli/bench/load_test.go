@@ -34,7 +34,7 @@ func TestLoadRefusesWhatMakesNoSense(t *testing.T) {
 	}
 }
 
-func TestMessagesAreDealtOutWhole(t *testing.T) {
+func TestMessagesAreAssignedOutWhole(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		n     int64

@@ -95,11 +95,11 @@ func (r *Result) sum() string {
 }
 
 func seconds(v float64) string {
-	return logbench.Figure{Value: v, Unit: logbench.Seconds}.String()
+	return logbench.Measurement{Value: v, Unit: logbench.Seconds}.String()
 }
 
 func perSecond(v float64) string {
-	return logbench.Figure{Value: v, Unit: logbench.MessagesPerSecond}.String()
+	return logbench.Measurement{Value: v, Unit: logbench.MessagesPerSecond}.String()
 }
 
 // WriteTable writes the result as a text table.
@@ -132,7 +132,7 @@ func (r *Result) WriteTable(w io.Writer) error {
 	cpu := fmt.Sprintf("processor time of the driver %s", seconds(r.DriverCPUSeconds))
 	if r.ServerCPUSeconds > 0 {
 		cpu = fmt.Sprintf("processor time of the broker %s (%s a message), memory %s; of the driver %s", seconds(r.ServerCPUSeconds),
-			seconds(r.perMessage(r.ServerCPUSeconds)), logbench.Figure{Value: float64(r.ServerMemory), Unit: logbench.Bytes}, seconds(r.DriverCPUSeconds))
+			seconds(r.perMessage(r.ServerCPUSeconds)), logbench.Measurement{Value: float64(r.ServerMemory), Unit: logbench.Bytes}, seconds(r.DriverCPUSeconds))
 	}
 	_, err := fmt.Fprintf(w, "%s\n%s\n", cpu, r.sum())
 	return err

@@ -59,21 +59,21 @@ func (p pod) isReady() bool {
 }
 
 // Halt returns nil once a change to the StatefulSet cannot stop a second pod. If ctx ends first, it
-// returns the obstacle. It writes its actions and waits to log.
+// returns the blocker. It writes its actions and waits to log.
 func (a *API) Halt(ctx context.Context, name string, log io.Writer) error {
-	var obstacle error
+	var blocker error
 	for {
 		err := a.step(ctx, name)
 		if err == nil {
 			return nil
 		}
-		if obstacle == nil || ctx.Err() == nil && err.Error() != obstacle.Error() {
-			obstacle = err
-			fmt.Fprintln(log, obstacle)
+		if blocker == nil || ctx.Err() == nil && err.Error() != blocker.Error() {
+			blocker = err
+			fmt.Fprintln(log, blocker)
 		}
 		select {
 		case <-ctx.Done():
-			return obstacle
+			return blocker
 		case <-time.After(a.pause):
 		}
 	}

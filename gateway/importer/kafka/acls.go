@@ -20,7 +20,7 @@ import (
 // not stop copying records.
 func (k *Kafka) followACLs(ctx context.Context) {
 	err := k.copyACLs(ctx)
-	if importer.IsLasting(err) {
+	if importer.IsPermanent(err) {
 		k.WarnOnce("new ACLs are not copied: %v", err)
 	}
 	k.acls.failure = err
@@ -60,7 +60,7 @@ func (k *Kafka) copyACLs(ctx context.Context) error {
 						in.Operation, r.ResourceType, r.ResourceName)
 				}
 			case in.PermissionType == kmsg.ACLPermissionTypeDeny: // without this deny, the other ACLs would allow too much
-				return importer.Lastingf("an ACL that denies %q access to %q cannot be copied: %v; -acls=false skips all ACLs", in.Principal, r.ResourceName, err)
+				return importer.Permanentf("an ACL that denies %q access to %q cannot be copied: %v; -acls=false skips all ACLs", in.Principal, r.ResourceName, err)
 			default:
 				k.Leave(fmt.Sprintf("an ACL of %q on %q", in.Principal, r.ResourceName), err)
 			}

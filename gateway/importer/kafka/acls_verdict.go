@@ -122,7 +122,7 @@ func (s *aclState) readableBy(users []string) (names []string) {
 	return names
 }
 
-// missingUser returns the obstacle for the first relevant ACL whose user the node lacks, or "".
+// missingUser returns the blocker for the first relevant ACL whose user the node lacks, or "".
 func (s *aclState) missingUser(isRelevant func(access.ACL) bool) string {
 	if i := slices.IndexFunc(s.userless, isRelevant); i >= 0 {
 		return fmt.Sprintf("%q has an ACL for it, and is not a user at Polylog; run `polylog user add`", s.userless[i].Principal)
@@ -130,8 +130,8 @@ func (s *aclState) missingUser(isRelevant func(access.ACL) bool) string {
 	return ""
 }
 
-// writeObstacle returns why Polylog may refuse a producer that the source accepts, or "".
-func (s *aclState) writeObstacle(topic string) string {
+// writeBlocker returns why Polylog may refuse a producer that the source accepts, or "".
+func (s *aclState) writeBlocker(topic string) string {
 	return cmp.Or(s.difference(access.OperationWrite, access.KindTopic, topic),
 		s.missingUser(func(a access.ACL) bool { return governs(a, access.OperationWrite, access.KindTopic, topic) }))
 }
@@ -153,8 +153,8 @@ func (s *aclState) difference(operation access.Operation, kind access.Kind, name
 	return ""
 }
 
-// accessObstacle returns why a group's members could not read all their topics at Polylog, or "".
-func (k *Kafka) accessObstacle(group string) string {
+// accessBlocker returns why a group's members could not read all their topics at Polylog, or "".
+func (k *Kafka) accessBlocker(group string) string {
 	if why := k.acls.difference(access.OperationRead, access.KindGroup, group); why != "" {
 		return why
 	}

@@ -121,7 +121,7 @@ func (k *Kafka) beginBack(ctx context.Context) error {
 		for _, p := range t.partitions[:min(len(t.partitions), len(t.state.Ends))] {
 			if t.state.Finished && p.back == nil {
 				at := importapi.Position{Finish: p.next, Here: p.next, There: p.next, Equal: p.next}
-				first = append(first, importapi.BackPosition{Position: at, Topic: t.wish.Name, Partition: int(p.index)})
+				first = append(first, importapi.BackPosition{Position: at, Topic: t.requested.Name, Partition: int(p.index)})
 			}
 		}
 		if len(first) > before {
@@ -167,7 +167,7 @@ func (k *Kafka) storePositions(ctx context.Context) error {
 	var moved []importapi.BackPosition
 	for _, p := range slices.Concat(k.backByLeader(func(p *kafkaPartition) bool { return p.back.unread == 0 })...) {
 		if p.back.Position != p.back.stored {
-			moved = append(moved, importapi.BackPosition{Position: p.back.Position, Topic: p.topic.wish.Name, Partition: int(p.index)})
+			moved = append(moved, importapi.BackPosition{Position: p.back.Position, Topic: p.topic.requested.Name, Partition: int(p.index)})
 		}
 	}
 	if len(moved) == 0 {
@@ -199,7 +199,7 @@ func (k *Kafka) stepBack(ctx context.Context, led []*kafkaPartition, wait time.D
 	fetch := importapi.BackFetch{WaitMillis: wait.Milliseconds()}
 	for _, p := range led {
 		fetch.Reads = append(fetch.Reads, importapi.BackRead{
-			Topic: p.topic.wish.Name, Partition: int(p.index), From: p.back.Here, Bytes: p.topic.batchBytes(), Producer: p.back.Producer,
+			Topic: p.topic.requested.Name, Partition: int(p.index), From: p.back.Here, Bytes: p.topic.batchBytes(), Producer: p.back.Producer,
 		})
 	}
 	var pieces []importapi.BackPiece
@@ -213,7 +213,7 @@ func (k *Kafka) stepBack(ctx context.Context, led []*kafkaPartition, wait time.D
 		if piece.IsOver { // the next round drops the position
 			p.back.retry = p.served.Add(refusedPause)
 		} else if piece.Error != "" {
-			k.hold(ctx, p, importer.Lastingf("reading %v here: %s", p, piece.Error))
+			k.hold(ctx, p, importer.Permanentf("reading %v here: %s", p, piece.Error))
 		} else if !p.back.isFresh(freshTime/5) || piece.Removed+piece.Purged > 0 {
 			stale = append(stale, p)
 		}
@@ -238,7 +238,7 @@ func (k *Kafka) stepBack(ctx context.Context, led []*kafkaPartition, wait time.D
 		}
 		switch batch, err := p.back.nextBatch(piece.Batches, p.topic); {
 		case err != nil:
-			k.hold(ctx, p, importer.Lastingf("reading %v here: %v", p, err))
+			k.hold(ctx, p, importer.Permanentf("reading %v here: %v", p, err))
 		case batch == nil:
 			p.back.Here, p.back.trouble = piece.To, nil
 		default:
@@ -410,7 +410,7 @@ func (k *Kafka) hold(ctx context.Context, p *kafkaPartition, why error) {
 	if ctx.Err() != nil {
 		return
 	}
-	if p.back.trouble != nil && importer.IsLasting(why) {
+	if p.back.trouble != nil && importer.IsPermanent(why) {
 		p.back.retry = time.Now().Add(refusedPause)
 	}
 	if p.back.trouble != nil { // a leader change, or a race with a second importer, resolves immediately

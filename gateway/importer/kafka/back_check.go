@@ -35,12 +35,12 @@ func (k *Kafka) checkBack(ctx context.Context) error {
 	var asked []*kafkaTopic
 	for _, t := range k.sortedTopics() {
 		if t.state.Source != "" && len(t.state.Ends) > 0 {
-			fetch.Reads, asked = append(fetch.Reads, importapi.BackRead{Topic: t.wish.Name, From: t.state.Ends[0]}), append(asked, t)
+			fetch.Reads, asked = append(fetch.Reads, importapi.BackRead{Topic: t.requested.Name, From: t.state.Ends[0]}), append(asked, t)
 		}
 	}
 	var pieces []importapi.BackPiece
 	if err := k.Post(ctx, k.Vhost, "back-records", fetch, &pieces); importer.HasStatus(err, http.StatusNotFound) || importer.HasStatus(err, http.StatusMethodNotAllowed) {
-		return importer.Lastingf("the node at -http is too old for -back")
+		return importer.Permanentf("the node at -http is too old for -back")
 	} else if err != nil {
 		return err
 	}

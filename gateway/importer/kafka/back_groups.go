@@ -24,12 +24,12 @@ type groupHere struct {
 	importapi.Group
 	// settled holds the local offsets that the source is known to have reached. Lower offsets at the
 	// source mean that an operator has reset or deleted the group there, which must not be undone.
-	settled  map[topicPartition]int64
-	hasRun   bool   // this process has seen the group with members at Polylog
-	isAhead  bool   // some of the group's offsets are not copied to the source yet
-	obstacle string // why the source lacks some of the group's offsets, or ""
-	onBoth   int    // consecutive rounds in which the group had members on both brokers
-	refusal  string // why Kafka rejected the group's offsets in the last round
+	settled map[topicPartition]int64
+	hasRun  bool   // this process has seen the group with members at Polylog
+	isAhead bool   // some of the group's offsets are not copied to the source yet
+	blocker string // why the source lacks some of the group's offsets, or ""
+	onBoth  int    // consecutive rounds in which the group had members on both brokers
+	refusal string // why Kafka rejected the group's offsets in the last round
 }
 
 // compare says whether the node lacks one of these offsets, and whether it has a lower one. h is
@@ -177,9 +177,9 @@ func (k *Kafka) sendGroups(ctx context.Context) error {
 			return nil
 		}
 		if err := k.commitThere(ctx, g, h.Name, offsets); err != nil {
-			h.isAhead, h.obstacle = true, cmp.Or(h.obstacle, onTheirWay)
-			if importer.IsLasting(err) && !errors.Is(err, kerr.UnknownMemberID) { // that is Kafka's response for a group with members
-				h.refusal, h.obstacle = err.Error(), "its offsets are not copied back: "+err.Error()
+			h.isAhead, h.blocker = true, cmp.Or(h.blocker, onTheirWay)
+			if importer.IsPermanent(err) && !errors.Is(err, kerr.UnknownMemberID) { // that is Kafka's response for a group with members
+				h.refusal, h.blocker = err.Error(), "its offsets are not copied back: "+err.Error()
 				k.WarnOnce("the offsets of group %q are not copied back: %v", h.Name, err)
 			}
 			return nil
@@ -196,7 +196,7 @@ func (k *Kafka) sendGroups(ctx context.Context) error {
 
 // offsetsToSend compares a group's offsets on both sides. g is nil if Kafka lacks the group.
 func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) (offsets kadm.Offsets, pairs map[topicPartition]offsetPair) {
-	h.isAhead, h.obstacle, pairs = false, "", map[topicPartition]offsetPair{}
+	h.isAhead, h.blocker, pairs = false, "", map[topicPartition]offsetPair{}
 	for _, in := range h.Topics {
 		name := topic.KafkaName(in.Topic)
 		// Such a topic was deleted at the source, and only a finished topic is still copied back. A topic
@@ -210,7 +210,7 @@ func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) 
 		for _, o := range in.Offsets {
 			p := k.partition(name, o.Partition)
 			if p == nil {
-				h.obstacle = readsUncopied(name)
+				h.blocker = readsUncopied(name)
 				continue
 			}
 			reached, exact := int64(-1), true
@@ -228,22 +228,22 @@ func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) 
 				continue
 			}
 			if settled, isKnown := h.settled[p.key()]; isKnown && o.Offset <= settled {
-				h.obstacle = cmp.Or(h.obstacle, "its offsets are higher here than at the source; reset them here too, or let it continue consuming")
+				h.blocker = cmp.Or(h.blocker, "its offsets are higher here than at the source; reset them here too, or let it continue consuming")
 				continue
 			}
 			goal := o.Offset
 			if p.back != nil && p.hasLateRecords(at) { // it is safer for a group to repeat records than to skip them
-				goal, h.obstacle = min(goal, p.back.Equal), lacksLateRecords(name)
+				goal, h.blocker = min(goal, p.back.Equal), lacksLateRecords(name)
 			}
 			pair, err := k.offsetThere(ctx, p, goal, h.Members == 0 || k.searchesAll)
 			if errors.Is(err, errRemovedThere) {
-				h.obstacle = fmt.Sprintf("the source has removed the records of topic '%s' that it would read next; let it continue consuming here", name)
+				h.blocker = fmt.Sprintf("the source has removed the records of topic '%s' that it would read next; let it continue consuming here", name)
 				k.WarnOnce("the offsets of group %q in topic '%s' are not copied back: %v", h.Name, p.topic.name, err)
 			} else if err != nil && ctx.Err() == nil {
 				k.warnOfWait(p.topic, err)
 			}
 			if err != nil || !exact || pair.here < o.Offset {
-				h.isAhead, h.obstacle = true, cmp.Or(h.obstacle, onTheirWay)
+				h.isAhead, h.blocker = true, cmp.Or(h.blocker, onTheirWay)
 			}
 			if err == nil && exact && pair.there > at && pair.here > reached {
 				offsets.Add(kadm.Offset{Topic: p.topic.name, Partition: p.index, At: pair.there, LeaderEpoch: -1, Metadata: o.Metadata})

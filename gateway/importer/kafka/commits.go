@@ -57,8 +57,8 @@ func (k *Kafka) noteCommits(name string, fetched kadm.OffsetResponses) {
 	}
 }
 
-// commitObstacle returns why a group without members must wait, or "".
-func (k *Kafka) commitObstacle(name string) string {
+// commitBlocker returns why a group without members must wait, or "".
+func (k *Kafka) commitBlocker(name string) string {
 	switch g := k.groups[name]; {
 	case g == nil:
 	case k.readAt.Before(g.commits.busyUntil):

@@ -17,7 +17,7 @@ import (
 func (k *Kafka) addDefaultRetention(ctx context.Context) {
 	const name = topic.ConfigRetentionMillis
 	for _, t := range k.topics {
-		if t.wish.Defaults[name] != "" || !slices.Contains(t.wish.Explicit, name) {
+		if t.requested.Defaults[name] != "" || !slices.Contains(t.requested.Explicit, name) {
 			continue
 		}
 		if k.defaultRetention == nil {
@@ -33,7 +33,7 @@ func (k *Kafka) addDefaultRetention(ctx context.Context) {
 			k.defaultRetention = &millis
 		}
 		if *k.defaultRetention != "" {
-			t.wish.Defaults[name] = *k.defaultRetention
+			t.requested.Defaults[name] = *k.defaultRetention
 		}
 	}
 }

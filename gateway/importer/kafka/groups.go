@@ -23,7 +23,7 @@ type kafkaGroup struct {
 	isPending bool // an open transaction at the source may still change the group's offsets
 	committed kadm.OffsetResponses
 	commits   commitWatch
-	obstacle  string                        // why the group had to wait in the last round, or ""
+	blocker   string                        // why the group had to wait in the last round, or ""
 	written   map[string][]importapi.Offset // the offsets that were last sent to the node, by topic
 	refused   map[string][]importapi.Offset // the offsets that the node last refused
 	announced bool                          // the operator was told that the group may move
@@ -63,8 +63,8 @@ func (k *Kafka) readGroups(ctx context.Context) error {
 			}
 			if k.groups[name] == nil {
 				k.groups[name] = &kafkaGroup{
-					obstacle: onTheirWay,
-					written:  map[string][]importapi.Offset{}, refused: map[string][]importapi.Offset{}, translated: map[topicPartition]offsetPair{},
+					blocker: onTheirWay,
+					written: map[string][]importapi.Offset{}, refused: map[string][]importapi.Offset{}, translated: map[topicPartition]offsetPair{},
 				}
 			}
 			k.groups[name].active = isActive
@@ -153,42 +153,42 @@ func (k *Kafka) nameGoneGroups(ctx context.Context) error {
 }
 
 // offsetsOf returns a group's offsets in the imported topics. An offset that lies beyond the copied
-// records is lowered to their end, and obstacle then says why the group must wait. obstacle is also
+// records is lowered to their end, and blocker then says why the group must wait. blocker is also
 // set if one of the group's topics is not copied, or differs between the sides.
-func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, obstacle string) {
+func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, blocker string) {
 	var unchosen []string
 	for _, name := range slices.Sorted(maps.Keys(k.groups[group].committed)) {
 		t, committed := k.topics[name], k.groups[group].committed[name]
 		if t == nil {
 			if _, rests := k.resting[name]; rests || k.IsLeft(topicObject(name)) {
-				obstacle = readsUncopied(name)
+				blocker = readsUncopied(name)
 				k.WarnOnce("group %q also reads topic '%s', which is not being copied", group, name)
 			} else if !k.Topics.Matches(name) {
-				obstacle, unchosen = readsUncopied(name), append(unchosen, name)
+				blocker, unchosen = readsUncopied(name), append(unchosen, name)
 			}
 			continue
 		}
 		if slices.ContainsFunc(t.partitions, func(p *kafkaPartition) bool {
 			return p.hasLateRecords(committed[p.index].At)
 		}) {
-			obstacle = lacksLateRecords(name)
+			blocker = lacksLateRecords(name)
 			k.WarnOnce("group %q also reads topic '%s', which %s", group, name, importer.WrittenLate)
 		}
 		if k.keepsDeletedKeys(t) {
-			obstacle = fmt.Sprintf("it reads topic '%s', in which deleted keys may still exist here", name)
+			blocker = fmt.Sprintf("it reads topic '%s', in which deleted keys may still exist here", name)
 		}
 		for _, o := range committed {
 			if o.Err != nil || t.state.Source == "" || o.At > 0 && int(o.Partition) >= len(t.state.Ends) {
-				obstacle = cmp.Or(obstacle, onTheirWay)
+				blocker = cmp.Or(blocker, onTheirWay)
 			}
 		}
-		in := importapi.Offsets{Group: group, Topic: t.wish.Name}
+		in := importapi.Offsets{Group: group, Topic: t.requested.Name}
 		for _, p := range t.partitions[:min(len(t.partitions), len(t.state.Ends))] { // a finished topic gains no more partitions
 			if o, found := committed[p.index]; found && o.Err == nil && o.At >= 0 {
 				here, isExact := k.groups[group].offsetHere(p, o.At)
 				in.Offsets = append(in.Offsets, importapi.Offset{Partition: p.index, Offset: here, Metadata: o.Metadata})
 				if !isExact {
-					obstacle = cmp.Or(obstacle, onTheirWay)
+					blocker = cmp.Or(blocker, onTheirWay)
 				}
 				if o.At > p.end && (p.back == nil || o.At > p.back.There) { // this round may have written beyond p.end
 					k.WarnOnce("group %q has offset %d in %v, which is beyond its end at the source; Polylog uses the end offset", group, o.At, p)
@@ -200,10 +200,10 @@ func (k *Kafka) offsetsOf(group string) (all []importapi.Offsets, obstacle strin
 		}
 	}
 	if len(all) == 0 {
-		return nil, cmp.Or(obstacle, onTheirWay)
+		return nil, cmp.Or(blocker, onTheirWay)
 	}
 	k.warnOfUnchosen(group, unchosen)
-	return all, obstacle
+	return all, blocker
 }
 
 // warnOfUnchosen warns about a group's topics that are not selected. It never advises selecting a
@@ -244,8 +244,8 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 		var changed []importapi.Offsets
 		for _, name := range names {
 			g, h := k.groups[name], k.groupsHere[name]
-			all, obstacle := k.offsetsOf(name)
-			g.obstacle = k.groupObstacle(g, h, cmp.Or(k.unreadableObstacle(name), obstacle))
+			all, blocker := k.offsetsOf(name)
+			g.blocker = k.groupBlocker(g, h, cmp.Or(k.unreadableBlocker(name), blocker))
 			if k.Back && h != nil && (h.Members > 0 || h.isAhead) { // the node would refuse, and that needs no warning
 				continue
 			}
@@ -256,7 +256,7 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 				case isMissing:
 					changed = append(changed, in)
 				case isLower: // writing it again would undo the first half of a reset
-					g.obstacle = cmp.Or(g.obstacle, "its offsets were rewound here; reset them at the source too")
+					g.blocker = cmp.Or(g.blocker, "its offsets were rewound here; reset them at the source too")
 				}
 			}
 		}
@@ -275,7 +275,7 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 				k.settle(in)
 				continue
 			}
-			g.obstacle = cmp.Or(g.obstacle, reason)
+			g.blocker = cmp.Or(g.blocker, reason)
 			delete(g.written, in.Topic)
 			if reason != importapi.HasMembers && reason != importapi.IsFurther {
 				k.Leave(groupObject(in.Group), errors.New(reason))
@@ -288,7 +288,7 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 		}
 		for _, name := range names {
 			g := k.groups[name]
-			isReady := g.obstacle == "" && (!k.Back || k.migrationObstacle(name) == "")
+			isReady := g.blocker == "" && (!k.Back || k.migrationBlocker(name) == "")
 			if isReady && !g.announced {
 				k.announce(name)
 			}

@@ -226,8 +226,8 @@ func (k *Kafka) warnOfHidden(ctx context.Context) error {
 	return nil
 }
 
-// unreadableObstacle returns why a group would miss a topic that its offsets do not show, or "".
-func (k *Kafka) unreadableObstacle(group string) string {
+// unreadableBlocker returns why a group would miss a topic that its offsets do not show, or "".
+func (k *Kafka) unreadableBlocker(group string) string {
 	for _, name := range k.topicsOf(group) {
 		if k.inventory.hiddenTopics.has(name) {
 			return fmt.Sprintf("it reads topic '%s', which the source hides; %s", name, grantOnTopic)

@@ -8,7 +8,7 @@ func TestAGroupWaitsUntilItsOffsetsWereReadWithTheNewPermission(t *testing.T) {
 	k.inventory.seenGroups = map[string]seenGroup{"fraud": {topics: []string{"secret"}}}
 	for round, hidden := range [][]string{{"secret"}, nil, nil} {
 		k.inventory.hiddenTopics = k.inventory.hiddenTopics.followedBy(hidden)
-		if why := k.unreadableObstacle("fraud"); (why == "") != (round == 2) {
+		if why := k.unreadableBlocker("fraud"); (why == "") != (round == 2) {
 			t.Errorf("round %d has the obstacle %q", round, why)
 		}
 	}

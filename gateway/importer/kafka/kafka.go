@@ -65,8 +65,8 @@ type Kafka struct {
 	searchesAll       bool
 	searched, retried time.Time // see searchTime and secondChanceTime
 
-	vhostObstacle string // why clients would miss the vhost, or ""
-	loginObstacle string // why Polylog would refuse the clients, or ""
+	vhostBlocker string // why clients would miss the vhost, or ""
+	loginBlocker string // why Polylog would refuse the clients, or ""
 
 	roundsSinceGrant int // rounds since the last new permission, or since the start; see shortRounds
 
@@ -153,7 +153,7 @@ func (k *Kafka) Run(ctx context.Context) (_ importer.Summary, err error) {
 			// The round is repeated without a topic that fails permanently, so that this topic blocks no
 			// other row.
 			_, isOfTopic := errors.AsType[topicError](err)
-			if k.Back && ctx.Err() == nil && (!isOfTopic || !importer.IsLasting(err)) {
+			if k.Back && ctx.Err() == nil && (!isOfTopic || !importer.IsPermanent(err)) {
 				k.report(ctx, err)
 			}
 			return err
@@ -205,7 +205,7 @@ func (k *Kafka) reachBoth(ctx context.Context) error {
 	}
 	err = fmt.Errorf("connecting to Kafka at %s: %w; check the address, ssl:// and the -source flags", strings.Join(k.Brokers, ","), err)
 	if e, ok := errors.AsType[*kerr.Error](err); ok && !e.Retriable || errtype.Is[*tls.CertificateVerificationError](err) {
-		return importer.Lasting{Err: err}
+		return importer.Permanent{Err: err}
 	}
 	return err
 }
@@ -224,7 +224,7 @@ func fromKafka(err error, format string, args ...any) error {
 		err = fmt.Errorf("%w (%s)", err, grantOnGroup)
 	}
 	if e, ok := errors.AsType[*kerr.Error](err); ok && !e.Retriable {
-		return importer.Lasting{Err: err}
+		return importer.Permanent{Err: err}
 	}
 	return err
 }
@@ -274,7 +274,7 @@ func (k *Kafka) round(ctx context.Context) error {
 		return err
 	}
 	if k.Follow {
-		if err := k.readGroupsHere(ctx); err != nil && (k.Back || !importer.IsLasting(err)) { // older releases lack the route
+		if err := k.readGroupsHere(ctx); err != nil && (k.Back || !importer.IsPermanent(err)) { // older releases lack the route
 			return err
 		}
 	}
@@ -359,7 +359,7 @@ func (k *Kafka) finish(ctx context.Context) error {
 	}
 	return importer.Each(ctx, importer.Calls, open, func(ctx context.Context, t *kafkaTopic) error {
 		return k.OrLeave(ctx, topicObject(t.name), k.Persist(ctx, func() error {
-			_, err := k.End(ctx, k.Vhost, t.wish.Name, t.state.Ends)
+			_, err := k.End(ctx, k.Vhost, t.requested.Name, t.state.Ends)
 			return err
 		}))
 	})
@@ -382,8 +382,8 @@ func (k *Kafka) plan(ctx context.Context) (importer.Summary, error) {
 	rows := importer.Summary{{"TOPIC", "PARTITIONS", "OFFSETS TO COPY", "WOULD BE", "SETTINGS"}}
 	for _, t := range k.sortedTopics() {
 		var settings []string
-		for _, name := range slices.Sorted(maps.Keys(t.wish.Settings)) {
-			settings = append(settings, name+"="+t.wish.Settings[name])
+		for _, name := range slices.Sorted(maps.Keys(t.requested.Settings)) {
+			settings = append(settings, name+"="+t.requested.Settings[name])
 		}
 		action := "created"
 		behind := t.behind()

@@ -64,7 +64,7 @@ func (k *Kafka) withOthers(ctx context.Context, step func() error) error {
 		err := k.Persist(ctx, func() error {
 			err := step()
 			e, isOfTopic := errors.AsType[topicError](err)
-			if !isOfTopic || importer.IsLasting(err) {
+			if !isOfTopic || importer.IsPermanent(err) {
 				return err
 			}
 			if since.IsZero() {
@@ -72,7 +72,7 @@ func (k *Kafka) withOthers(ctx context.Context, step func() error) error {
 			}
 			if _, hasRested := k.resting[e.topic]; hasRested || time.Since(since) >= k.Patience {
 				mayPass = true
-				return importer.Lasting{Err: err}
+				return importer.Permanent{Err: err}
 			}
 			return err
 		})

@@ -18,21 +18,21 @@ func (k *Kafka) checkLogins(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	k.loginObstacle = ""
+	k.loginBlocker = ""
 	isAnonymous := k.SASL == nil && (k.TLS == nil || len(k.TLS.Certificates) == 0)
 	if a.NeedsLogin && isAnonymous && !k.ClientsLogIn {
 		k.WarnOnce("%s", refusesAnonymous)
 		if k.Back && k.servesOtherMachines(ctx) {
-			k.loginObstacle = refusesAnonymous
+			k.loginBlocker = refusesAnonymous
 		}
 	}
-	k.vhostObstacle = ""
+	k.vhostBlocker = ""
 	if a.LacksListener {
 		problem := fmt.Sprintf("no Kafka listener defaults to vhost '%s', so clients would use another vhost; "+
 			"set kafka.vhosts, or give them users without the tag administrator, and let them log in as '%[1]s:USER'", k.Vhost)
 		k.WarnOnce("%s", problem)
 		if a.LacksUsers && k.SASL == nil {
-			k.vhostObstacle = problem
+			k.vhostBlocker = problem
 		}
 	}
 	return nil

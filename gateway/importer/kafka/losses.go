@@ -124,7 +124,7 @@ func (k *Kafka) isPurged(ctx context.Context, p *kafkaPartition) (bool, error) {
 	hasOwner, isMissed := false, false
 	for some := range slices.Chunk(listed.Groups(), groupsPerCall) {
 		for name, f := range k.admin.FetchManyOffsets(ctx, some...) {
-			if err := fromKafka(f.Err, "reading the offsets of group %q", name); err != nil && !importer.IsLasting(err) {
+			if err := fromKafka(f.Err, "reading the offsets of group %q", name); err != nil && !importer.IsPermanent(err) {
 				return false, err
 			}
 			if at, found := (&kafkaGroup{committed: f.Fetched}).committedIn(p); found {
@@ -151,7 +151,7 @@ func (k *Kafka) isPurgedHere(ctx context.Context, p *kafkaPartition, end int64) 
 	if err := k.Post(ctx, k.Vhost, "back-groups", nil, &groups); err != nil {
 		return false, err
 	}
-	hasOwner, purged := false, importapi.Offsets{Topic: p.topic.wish.Name, Offsets: []importapi.Offset{{Partition: p.index, Offset: end}}}
+	hasOwner, purged := false, importapi.Offsets{Topic: p.topic.requested.Name, Offsets: []importapi.Offset{{Partition: p.index, Offset: end}}}
 	for _, g := range groups {
 		isMissing, isLower := (&groupHere{Group: g}).compare(purged)
 		if isLower {

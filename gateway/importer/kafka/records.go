@@ -86,7 +86,7 @@ func (k *Kafka) store(ctx context.Context, s *shipment) error {
 		return nil
 	}
 	err := k.postPieces(ctx, s.pieces, s.batches)
-	if importer.IsLasting(err) {
+	if importer.IsPermanent(err) {
 		return k.findRefused(ctx, s, err)
 	}
 	if err != nil {
@@ -113,7 +113,7 @@ func (k *Kafka) postPieces(ctx context.Context, pieces []importapi.Piece, batche
 func (k *Kafka) findRefused(ctx context.Context, s *shipment, refusal error) error {
 	for i, name := range s.topics {
 		err := k.postPieces(ctx, s.pieces[i:i+1], s.batches[i:i+1])
-		if importer.IsLasting(err) {
+		if importer.IsPermanent(err) {
 			return ofTopic(name, err)
 		}
 	}
@@ -211,7 +211,7 @@ func (s *shipment) take(p *kafkaPartition, in *kmsg.FetchResponseTopicPartition)
 	p.noteLast(in)
 	batches, next, err := committed(in, p.from())
 	if errors.Is(err, record.ErrMagic) {
-		return importer.Lasting{Err: oldRecordsError(p)}
+		return importer.Permanent{Err: oldRecordsError(p)}
 	}
 	if err != nil {
 		return fromKafka(err, "reading %v", p)
@@ -223,7 +223,7 @@ func (s *shipment) take(p *kafkaPartition, in *kmsg.FetchResponseTopicPartition)
 }
 
 func (s *shipment) add(p *kafkaPartition, batches []record.Batch, next int64) {
-	piece := importapi.Piece{Topic: p.topic.wish.Name, Partition: int(p.index), From: p.next, To: next}
+	piece := importapi.Piece{Topic: p.topic.requested.Name, Partition: int(p.index), From: p.next, To: next}
 	if p.last.offset == p.next-1 {
 		piece.Before = p.last.checksum
 	}

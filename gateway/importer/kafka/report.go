@@ -160,7 +160,7 @@ func (k *Kafka) topicRow(t *kafkaTopic, failure error) *importapi.Row {
 	if k.Back && t.forbids(kmsg.ACLOperationWrite) {
 		row.BlockMigration("consumers at the source would not get its new records; " + grantOnTopic)
 	}
-	if why := cmp.Or(k.vhostObstacle, k.loginObstacle, k.acls.writeObstacle(t.name)); why != "" {
+	if why := cmp.Or(k.vhostBlocker, k.loginBlocker, k.acls.writeBlocker(t.name)); why != "" {
 		row.BlockMigration(why)
 	}
 	if t.flowsBack() {

@@ -51,7 +51,7 @@ func (k *Kafka) readSettings(ctx context.Context) error {
 			continue
 		}
 		err := fromKafka(kerr.ErrorForCode(d.ErrorCode), "reading the settings of topic '%s', which needs the DescribeConfigs permission,", t.name)
-		if importer.IsLasting(err) {
+		if importer.IsPermanent(err) {
 			k.Leave(topicObject(t.name), err)
 		} else if err != nil {
 			return ofTopic(t.name, err)
@@ -135,8 +135,8 @@ func (t *kafkaTopic) takeSettings(configs []kmsg.DescribeConfigsResponseResource
 		}
 	}
 	slices.Sort(explicit)
-	t.wish.Settings, t.wish.Explicit, t.wish.Defaults = copied, explicit, defaults
-	t.wish.Reset = slices.DeleteFunc(slices.Clone(copiedIfSet), func(name string) bool {
+	t.requested.Settings, t.requested.Explicit, t.requested.Defaults = copied, explicit, defaults
+	t.requested.Reset = slices.DeleteFunc(slices.Clone(copiedIfSet), func(name string) bool {
 		_, isSet := copied[name]
 		return isSet
 	})

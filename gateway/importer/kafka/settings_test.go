@@ -22,8 +22,8 @@ func TestTheSourcesDefaultLimitsAreCopied(t *testing.T) {
 			configs = append(configs, kmsg.DescribeConfigsResponseResourceConfig{Name: name, Value: &value, Source: kmsg.ConfigSourceDefaultConfig})
 		}
 		var orders kafkaTopic
-		if orders.takeSettings(configs); fmt.Sprint(orders.wish.Settings) != want {
-			t.Errorf("the defaults %v give %v, not %s", defaults, orders.wish.Settings, want)
+		if orders.takeSettings(configs); fmt.Sprint(orders.requested.Settings) != want {
+			t.Errorf("the defaults %v give %v, not %s", defaults, orders.requested.Settings, want)
 		}
 	}
 }

@@ -26,7 +26,7 @@ type kafkaTopic struct {
 	name       string // Kafka's name for the topic
 	id         [16]byte
 	partitions []*kafkaPartition
-	wish       importapi.Topic
+	requested  importapi.Topic
 	granted    importapi.Topic // the last request that the node has applied
 	state      importapi.State
 
@@ -124,11 +124,11 @@ func (k *Kafka) survey(ctx context.Context, onlyCheck bool) error {
 		return err
 	}
 	err := importer.Each(ctx, importer.Calls, k.sortedTopics(), func(ctx context.Context, t *kafkaTopic) error {
-		if t.state.Source != "" && reflect.DeepEqual(t.wish, t.granted) {
+		if t.state.Source != "" && reflect.DeepEqual(t.requested, t.granted) {
 			return nil
 		}
 		var s importapi.State
-		if err := k.Post(ctx, k.Vhost, fmt.Sprintf("topic?dry_run=%t", onlyCheck), t.wish, &s); err != nil {
+		if err := k.Post(ctx, k.Vhost, fmt.Sprintf("topic?dry_run=%t", onlyCheck), t.requested, &s); err != nil {
 			return k.OrLeave(ctx, topicObject(t.name), err)
 		}
 		t.setState(s)
@@ -136,7 +136,7 @@ func (k *Kafka) survey(ctx context.Context, onlyCheck bool) error {
 			t.partitions[i].noteWritten(millis)
 		}
 		if !onlyCheck {
-			t.granted = t.wish
+			t.granted = t.requested
 		}
 		k.WarnAll(s.Warnings)
 		return nil
@@ -314,12 +314,12 @@ func (k *Kafka) readMetadata(ctx context.Context) error {
 		present[t.name] = t
 		// The ids are written as Kafka's tools print them.
 		source := k.sourcePrefix() + base64.RawURLEncoding.EncodeToString(t.id[:])
-		t.wish = importapi.Topic{Name: name, Source: source, Partitions: len(in.Partitions)}
+		t.requested = importapi.Topic{Name: name, Source: source, Partitions: len(in.Partitions)}
 		for i := len(t.partitions); i < len(in.Partitions); i++ {
 			t.partitions = append(t.partitions, &kafkaPartition{topic: t, index: int32(i)})
 		}
 		for _, p := range in.Partitions {
-			if factor := &t.wish.ReplicationFactor; *factor == 0 || len(p.Replicas) < *factor {
+			if factor := &t.requested.ReplicationFactor; *factor == 0 || len(p.Replicas) < *factor {
 				*factor = max(len(p.Replicas), 1) // a partition has more replicas while it is reassigned
 			}
 			if p.Partition >= 0 && int(p.Partition) < len(t.partitions) {

@@ -161,7 +161,7 @@ func (k *Kafka) passAnswer(ctx context.Context, p *kafkaPartition, in *kmsg.Fetc
 	b := p.back
 	batches, err := batchesOf(p, in)
 	if err == nil && in.HighWatermark < b.There || errors.Is(err, kerr.OffsetOutOfRange) && p.end < b.There {
-		return importer.Lastingf("%v no longer reaches offset %d at the source, which has lost records", p, b.There)
+		return importer.Permanentf("%v no longer reaches offset %d at the source, which has lost records", p, b.There)
 	}
 	if err != nil {
 		return err

@@ -48,9 +48,9 @@ func (k *Kafka) noteProgress(began time.Time) {
 	}
 }
 
-// groupObstacle returns why a group must wait, or "". h is nil if the node lacks the group, and
-// ofOffsets is the obstacle that offsetsOf has found.
-func (k *Kafka) groupObstacle(g *kafkaGroup, h *groupHere, ofOffsets string) string {
+// groupBlocker returns why a group must wait, or "". h is nil if the node lacks the group, and
+// ofOffsets is the blocker that offsetsOf has found.
+func (k *Kafka) groupBlocker(g *kafkaGroup, h *groupHere, ofOffsets string) string {
 	switch {
 	case g.active:
 		return hasMembersThere
@@ -63,16 +63,16 @@ func (k *Kafka) groupObstacle(g *kafkaGroup, h *groupHere, ofOffsets string) str
 	case h.IsPending:
 		return "an open transaction here may move its offsets"
 	case ofOffsets == onTheirWay:
-		return cmp.Or(h.obstacle, ofOffsets)
+		return cmp.Or(h.blocker, ofOffsets)
 	}
-	return cmp.Or(ofOffsets, h.obstacle)
+	return cmp.Or(ofOffsets, h.blocker)
 }
 
 // judgeGroup sets a group's verdict. The row's consumer counts and Trouble must already be set.
 func (k *Kafka) judgeGroup(row *importapi.Row) {
 	g, h := k.groups[row.Name], k.groupsHere[row.Name]
 	row.Verdict = importapi.MustWait
-	switch unreadable := k.unreadableObstacle(row.Name); {
+	switch unreadable := k.unreadableBlocker(row.Name); {
 	case row.ConsumersThere > 0 && g == nil:
 		row.Reason = "it is a share group with members at the source, and its state is not copied"
 	case row.ConsumersThere > 0:
@@ -87,28 +87,28 @@ func (k *Kafka) judgeGroup(row *importapi.Row) {
 	case unreadable != "":
 		row.Reason = unreadable
 	case g != nil && g.isPending:
-		row.Reason = g.obstacle
+		row.Reason = g.blocker
 	case len(k.committedTopics(row.Name)) == 0 && (h == nil || !h.IsPending && len(h.OnlyHere) == 0):
 		row.Verdict, row.Reason = importapi.MayMove, "it has no committed offsets, so auto.offset.reset decides where it starts"
-	case (g == nil || len(g.committed) == 0) && len(h.OnlyHere) > 0 && h.obstacle == "":
+	case (g == nil || len(g.committed) == 0) && len(h.OnlyHere) > 0 && h.blocker == "":
 		h.judgeOnlyHere(row)
 	case g == nil:
-		row.Reason = cmp.Or(h.obstacle, onTheirWay)
-	case g.obstacle != "":
-		row.Reason = g.obstacle
+		row.Reason = cmp.Or(h.blocker, onTheirWay)
+	case g.blocker != "":
+		row.Reason = g.blocker
 	case h != nil && len(h.OnlyHere) > 0:
 		h.judgeOnlyHere(row)
 	default:
 		row.Verdict = importapi.MayMove
 	}
-	if why := k.migrationObstacle(row.Name); why != "" {
+	if why := k.migrationBlocker(row.Name); why != "" {
 		row.BlockMigration(why)
 	}
 }
 
-// migrationObstacle returns why a group must not start at Polylog despite equal offsets, or "".
-func (k *Kafka) migrationObstacle(group string) string {
-	return cmp.Or(k.vhostObstacle, k.loginObstacle, k.accessObstacle(group), k.commitObstacle(group))
+// migrationBlocker returns why a group must not start at Polylog despite equal offsets, or "".
+func (k *Kafka) migrationBlocker(group string) string {
+	return cmp.Or(k.vhostBlocker, k.loginBlocker, k.accessBlocker(group), k.commitBlocker(group))
 }
 
 // judgeOnlyHere sets the verdict of an idle group whose topics exist only at Polylog.

@@ -56,8 +56,8 @@ func (m *Mosquitto) sendBridges(ctx context.Context, all []*mosquitto.Bridge) (i
 		value, _ := json.Marshal(b.Value) // the value has only strings, numbers and booleans
 		p := policy.Parameter{Vhost: m.Vhost, Component: links.Bridge, Name: b.Name, Value: value}
 		_, err = links.Check(p)
-		if b.Obstacle != "" {
-			err = errors.New(b.Obstacle)
+		if b.Blocker != "" {
+			err = errors.New(b.Blocker)
 		}
 		if err != nil {
 			m.Leave(fmt.Sprintf("connection '%s'", b.Name), err)

@@ -304,7 +304,7 @@ func (a *accessFollower) write(ctx context.Context, rules []*rule) error {
 	}
 	for _, r := range rules {
 		if body, _ := json.Marshal(r.fields); r.limit != "" {
-			if _, err := a.Call(ctx, http.MethodPut, r.at, body); err != nil && !importer.IsLasting(err) { // compare reports a rejected rule
+			if _, err := a.Call(ctx, http.MethodPut, r.at, body); err != nil && !importer.IsPermanent(err) { // compare reports a rejected rule
 				return err
 			}
 		}
@@ -338,7 +338,7 @@ func (a *accessFollower) removeGone(ctx context.Context, n *nodeRules, now map[s
 		switch _, err := a.Call(ctx, http.MethodDelete, at, nil); {
 		case err == nil:
 			a.Sayf("deleted from the %s here, as at the source: %v", r.section, r.id())
-		case !importer.IsLasting(err):
+		case !importer.IsPermanent(err):
 			return err
 		case !importer.HasStatus(err, http.StatusNotFound):
 			a.WarnOnce("%v is gone from the source's %s, and STAYS here: %v", r.id(), r.section, err)
@@ -362,8 +362,8 @@ func (a *accessFollower) compare(n *nodeRules, rules []*rule) map[string][]sideb
 	all, warned := map[string][]sidebyside.Difference{}, map[string]bool{}
 	for _, r := range rules {
 		if r.section == "permissions" && r.user == a.User {
-			const obstacle = "the command's user may not read it, or write to it, at the source; give that user all permissions"
-			all[r.vhost] = append(all[r.vhost], sidebyside.Difference{Object: r.String(), Concerns: r.forbidder(), Obstacle: obstacle})
+			const blocker = "the command's user may not read it, or write to it, at the source; give that user all permissions"
+			all[r.vhost] = append(all[r.vhost], sidebyside.Difference{Object: r.String(), Concerns: r.forbidder(), Blocker: blocker})
 		}
 		mine, why := n.rules[r.at], errRuleDiffers
 		if r.isKept || n.isExempt[r.user] || r.user == access.GuestName || mine != nil && mine.isLike(r) {

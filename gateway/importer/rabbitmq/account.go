@@ -182,6 +182,6 @@ func (r *RabbitMQ) leaveShortStreams(ctx context.Context, began time.Time) error
 		if err := r.checkCopied(ctx, q); err != nil || q.busy { // the messages are new
 			return err
 		}
-		return importer.Lastingf("its length is %d at the source and %d here: %w", q.left, state.Records, errSkipped)
+		return importer.Permanentf("its length is %d at the source and %d here: %w", q.left, state.Records, errSkipped)
 	})
 }

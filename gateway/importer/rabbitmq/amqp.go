@@ -90,7 +90,7 @@ func (c *amqpChannel) explain(err error) error {
 		return fmt.Errorf("%w with %v", errAnyQueue, e)
 	}
 	// A source that refuses a vhost may admit the user to others.
-	if err = closedBy(e); e.Scope == amqpclient.OfChannel || e.Scope == amqpclient.OfVhost && importer.IsLasting(err) {
+	if err = closedBy(e); e.Scope == amqpclient.OfChannel || e.Scope == amqpclient.OfVhost && importer.IsPermanent(err) {
 		return importer.Local{Err: err}
 	}
 	return err
@@ -169,7 +169,7 @@ func closedBy(e *amqpclient.CloseError) error {
 		return err
 	}
 	if c := e.Code; c == wire.AccessRefused || c == wire.NotAllowed || c == wire.ResourceLocked || c == wire.NotImplemented {
-		return importer.Lasting{Err: err}
+		return importer.Permanent{Err: err}
 	} else if c == wire.InternalError {
 		return fmt.Errorf("%w: %w", errSourceFailed, err)
 	}
@@ -226,7 +226,7 @@ func (c *amqpChannel) collect(maxBytes int) (d deliveries, err error) {
 				timer.Reset(collectTime)
 			}
 			if e.Size > record.MaxBatchSize {
-				d.refused = importer.Lastingf("a message has %d bytes, and the log takes at most %d", e.Size, record.MaxBatchSize)
+				d.refused = importer.Permanentf("a message has %d bytes, and the log takes at most %d", e.Size, record.MaxBatchSize)
 				return d, nil
 			}
 			d.messages = append(d.messages, importapi.Message{Exchange: m.Exchange, RoutingKey: m.RoutingKey, Properties: e.Properties, Body: e.Body})

@@ -80,7 +80,7 @@ func (c *amqp10Conn) greet(header string) error {
 		return err
 	}
 	if string(answer) != header {
-		return importer.Lastingf("the source does not support that protocol; use -read-by %s", ReadBy091)
+		return importer.Permanentf("the source does not support that protocol; use -read-by %s", ReadBy091)
 	}
 	return nil
 }
@@ -208,7 +208,7 @@ func endedBy(e *wire.Error) error {
 	case wire.InternalError:
 		return fmt.Errorf("%w: %w", errSourceFailed, err)
 	case wire.UnauthorizedAccess, wire.NotAllowed, wire.ResourceLocked, wire.NotImplemented:
-		return importer.Lasting{Err: err}
+		return importer.Permanent{Err: err}
 	}
 	return err
 }
@@ -273,7 +273,7 @@ func (c *amqp10Conn) receive() (id uint32, payload []byte, err error) {
 				id, payload = p.DeliveryID.Value, []byte{}
 			}
 			if payload = append(payload, part...); len(payload) > record.MaxBatchSize {
-				return 0, nil, importer.Lastingf("a message has more than the %d bytes that the log takes", record.MaxBatchSize)
+				return 0, nil, importer.Permanentf("a message has more than the %d bytes that the log takes", record.MaxBatchSize)
 			}
 			if p.Aborted {
 				return 0, nil, errors.New("the source has aborted a message")

@@ -179,7 +179,7 @@ func isPlainValue(v amqptype.Value) bool {
 func imported(converter *message.AMQP10, payload []byte, isPlain bool, q *rabbitQueue) (m importapi.Message, err error) {
 	var s message.Sections
 	if err := s.Parse(payload); err != nil {
-		return m, importer.Lastingf("a message cannot be read: %v", err)
+		return m, importer.Permanentf("a message cannot be read: %v", err)
 	}
 	annotations := s.MessageAnnotations
 	m.Exchange, _ = annotations.Get(message.HeaderExchange).Text()
@@ -194,7 +194,7 @@ func imported(converter *message.AMQP10, payload []byte, isPlain bool, q *rabbit
 	}
 	var p message.Published
 	if err := converter.ToPublished(&s, &p); err != nil {
-		return m, importer.Lastingf("a message cannot be converted: %v", err)
+		return m, importer.Permanentf("a message cannot be converted: %v", err)
 	}
 	var unwanted []string
 	if isPlain {
@@ -256,7 +256,7 @@ func addDeaths(b *message.TableBuilder, deaths amqptype.Value) {
 func editHeaders(properties []byte, unwanted []string, add func(*message.TableBuilder)) (_ []byte, err error) {
 	var p message.Properties
 	if err := p.Parse(properties); err != nil {
-		return nil, importer.Lastingf("reading a message's properties: %v", err)
+		return nil, importer.Permanentf("reading a message's properties: %v", err)
 	}
 	var b message.TableBuilder
 	for it := p.Headers.Fields(); it.Next(); {
@@ -269,7 +269,7 @@ func editHeaders(properties []byte, unwanted []string, add func(*message.TableBu
 	}
 	wasEmpty := p.Headers.IsEmpty()
 	if p.Headers, err = b.Table(); err != nil {
-		return nil, importer.Lasting{Err: err}
+		return nil, importer.Permanent{Err: err}
 	}
 	if !p.Headers.IsEmpty() {
 		p.Flags |= message.FlagHeaders

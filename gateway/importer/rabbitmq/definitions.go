@@ -88,7 +88,7 @@ func (r *RabbitMQ) ask(ctx context.Context, path string, answer any) error {
 	return r.Persist(ctx, func() error {
 		err := r.askOnce(ctx, path, answer)
 		if err != nil && !errtype.Is[*importer.StatusError](err) {
-			return importer.Lasting{Err: err}
+			return importer.Permanent{Err: err}
 		}
 		return err
 	})
@@ -120,7 +120,7 @@ func (r *RabbitMQ) askOnce(ctx context.Context, path string, answer any) error {
 	switch {
 	case res.StatusCode == http.StatusUnauthorized:
 		err := fmt.Errorf("%s refuses the user %q: the password is wrong, or the user lacks the tag administrator", at, r.User)
-		return importer.Lasting{Err: &importer.StatusError{Status: res.StatusCode, Err: err}}
+		return importer.Permanent{Err: &importer.StatusError{Status: res.StatusCode, Err: err}}
 	case importapi.IsTransient(res.StatusCode):
 		return &importer.StatusError{Status: res.StatusCode, Err: fmt.Errorf("%s answers %s", at, res.Status)}
 	case res.StatusCode == http.StatusBadRequest && r.source.HasNoStatistics:

@@ -55,7 +55,7 @@ func (a *accessFollower) compareEffective(ctx context.Context, file definitions,
 		if !isMatched || f.Exclusive || isOfClient(f.Name) || sidebyside.IsOwn(f.Name) || !a.Queues.Matches(f.Name) || !a.Vhosts.Matches(f.Vhost) {
 			continue
 		}
-		if reason := a.effectiveObstacle(f, here[[2]string{f.Vhost, f.Name}]); reason != "" {
+		if reason := a.effectiveBlocker(f, here[[2]string{f.Vhost, f.Name}]); reason != "" {
 			if reasons[f.Vhost] == nil {
 				reasons[f.Vhost] = map[string]string{}
 			}
@@ -68,7 +68,7 @@ func (a *accessFollower) compareEffective(ctx context.Context, file definitions,
 	return reasons, nil
 }
 
-func (r *RabbitMQ) effectiveObstacle(there, here queueFacts) string {
+func (r *RabbitMQ) effectiveBlocker(there, here queueFacts) string {
 	switch isOld := r.source.readBy() == ReadBy091; {
 	case there.Policy != nil && here.Name != "":
 	case !isOld: // Polylog chooses policies by RabbitMQ 4's rules, so it need not wait for statistics

@@ -164,8 +164,8 @@ func (r *RabbitMQ) checkVhosts(ctx context.Context, file definitions) (importer.
 		}
 		r.joins.checked[v.Name] = time.Now()
 		r.TryAgain(func(object string) bool { return object == vhostObject(v.Name) })
-		if f.Obstacle != nil {
-			r.Leave(vhostObject(v.Name), f.Obstacle)
+		if f.Blocker != nil {
+			r.Leave(vhostObject(v.Name), f.Blocker)
 			plan = append(plan, []any{v.Name, "?", importer.LeftState})
 			continue
 		}

@@ -18,9 +18,9 @@ import (
 // The import pauses shovels and upstreams, because the source still runs them. The operator deletes
 // one there to hand it over, so that deletion is not mirrored.
 
-// isLastingLink reports whether a link is permanent. A shovel that deletes itself is not, because
+// isPermanentLink reports whether a link is permanent. A shovel that deletes itself is not, because
 // it has finished its work when it disappears.
-func isLastingLink(f fields) bool {
+func isPermanentLink(f fields) bool {
 	value := f.object("value")
 	isOnce := func(limit any) bool { return limit != nil && limit != "never" }
 	return links.IsComponent(f.text("component")) && !isOnce(value["src-delete-after"]) && !isOnce(value["delete-after"])

@@ -107,7 +107,7 @@ func (r *RabbitMQ) checkTotals(ctx context.Context) error {
 			return nil
 		}
 	}
-	why := importer.Lastingf("the source's overview counts them, but its API does not list them; " +
+	why := importer.Permanentf("the source's overview counts them, but its API does not list them; " +
 		"check that all its nodes are running, and compare with `rabbitmqctl list_queues`")
 	r.Leave(fmt.Sprintf("%d queues and %d exchanges", missing.Queues, missing.Exchanges), why)
 	return nil

@@ -44,15 +44,15 @@ func (r *RabbitMQ) checkForPolylog(ctx context.Context) error {
 	}
 	for _, q := range r.queues {
 		if f, known := facts[[2]string{q.vhost, q.name}]; known {
-			r.noteObstacles(q, f)
+			r.noteBlockers(q, f)
 		}
 	}
 	return nil
 }
 
-// noteObstacles records what keeps a queue's messages from an AMQP consumer, which AMQP itself does
+// noteBlockers records what keeps a queue's messages from an AMQP consumer, which AMQP itself does
 // not reveal.
-func (r *RabbitMQ) noteObstacles(q *rabbitQueue, f queueFacts) {
+func (r *RabbitMQ) noteBlockers(q *rabbitQueue, f queueFacts) {
 	if group := f.Polylog.MovedTo; group != "" {
 		q.withheld = fmt.Errorf("it is moved to the group %q at the source; `polylog move` gives it back to AMQP there", group)
 	} else if f.Polylog.Paused {

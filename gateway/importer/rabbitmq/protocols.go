@@ -96,7 +96,7 @@ func (m *bothMove) run(ctx context.Context) error {
 		before, isEmpty := m.q.moved, length.MessageCount == 0
 		if isEmpty {
 			if len(m.q.known) > 0 {
-				m.warnOfTwins()
+				m.warnOfProxyQueues()
 			}
 			m.q.known, m.q.ownReturns = nil, nil
 		} else {
@@ -170,17 +170,17 @@ func (m *bothMove) round(ctx context.Context, length uint32) (err error) {
 // queue early enough that a later run can still read those messages twice.
 func (m *bothMove) forget() error {
 	isWorn := slices.ContainsFunc(m.q.known, func(s sighting) bool { return !m.q.survives(s.returns + 2*returnsNeeded) })
-	m.warnOfTwins()
+	m.warnOfProxyQueues()
 	m.q.known, m.isFresh, m.reach = nil, false, shortLook
 	if isWorn {
-		return importer.Lasting{Err: errWorn}
+		return importer.Permanent{Err: errWorn}
 	}
 	return nil
 }
 
-// hasTwins reports whether a message that needs AMQP 1.0 follows a plain one with the same body.
-// The two may look identical over 0-9-1, so the second can be mistaken for the first.
-func hasTwins(known []sighting) bool {
+// hasProxyQueues reports whether a message that needs AMQP 1.0 follows a plain one with the same
+// body. The two may look identical over 0-9-1, so the second can be mistaken for the first.
+func hasProxyQueues(known []sighting) bool {
 	isPlain := map[uint32]bool{}
 	for _, s := range known {
 		if s.isPlain {
@@ -192,10 +192,10 @@ func hasTwins(known []sighting) bool {
 	return false
 }
 
-// warnOfTwins warns about such messages in a queue whose order has changed since the last
+// warnOfProxyQueues warns about such messages in a queue whose order has changed since the last
 // inspection.
-func (m *bothMove) warnOfTwins() {
-	if m.q.hasTwins {
+func (m *bothMove) warnOfProxyQueues() {
+	if m.q.hasProxyQueues {
 		m.WarnOnce("%v has changed while it was read, and had equal bodies from both protocols: if it has lost messages to a consumer "+
 			"or a TTL, one of AMQP 1.0 may have come by 0-9-1, WITHOUT its subject and the types of its ids", m.q)
 	}
@@ -210,7 +210,7 @@ func (m *bothMove) look(ctx context.Context, length uint32) (err error) {
 		window, q.suspects = 1, q.suspects-1
 	}
 	_, q.known, err = m.takeBy10(ctx, window)
-	q.hasTwins = hasTwins(q.known)
+	q.hasProxyQueues = hasProxyQueues(q.known)
 	// RabbitMQ cannot convert some AMQP 0-9-1 headers to AMQP 1.0, such as a decimal. A classic queue
 	// is searched for that message one at a time. That would reorder a quorum queue.
 	if !errors.Is(err, errSourceFailed) || m.ReadBy != ReadByBoth || q.isQuorum {
@@ -232,7 +232,7 @@ func withAdvice(err error, q *rabbitQueue) error {
 	}
 	err = importer.Local{Err: fmt.Errorf("%w; if it cannot convert a message, such as a decimal header to 1.0 or a uuid to 0-9-1, %s", err, nameTheProtocol)}
 	if q.isQuorum {
-		return importer.Lasting{Err: err}
+		return importer.Permanent{Err: err}
 	}
 	return err
 }
@@ -304,7 +304,7 @@ func (m *bothMove) receive10(ctx context.Context, most int, looks bool) (stored,
 	}
 	for wantsMore := false; ; {
 		id, payload, err := m.c10.receive()
-		if importer.IsLasting(err) && !errtype.Is[importer.Local](err) && m.c10.isAttached {
+		if importer.IsPermanent(err) && !errtype.Is[importer.Local](err) && m.c10.isAttached {
 			d.refused = err
 			return nil, nil, flush()
 		} else if err != nil {

@@ -16,7 +16,7 @@ func TestAQuorumQueueThatShiftsIsLeftBeforeItsMessagesReachTheirLimit(t *testing
 	}{{true, 16, nil}, {true, 17, errWorn}, {false, 17, nil}} {
 		q := &rabbitQueue{isQuorum: c.isQuorum, deliveryLimit: 20, known: []sighting{{}, {returns: c.returns}}}
 		m := &bothMove{queueMove: &queueMove{RabbitMQ: &RabbitMQ{queueTurns: newTurns(turnsMax)}, q: q, isFresh: true}}
-		if err := m.forget(); !errors.Is(err, c.want) || importer.IsLasting(err) != (c.want != nil) || q.known != nil {
+		if err := m.forget(); !errors.Is(err, c.want) || importer.IsPermanent(err) != (c.want != nil) || q.known != nil {
 			t.Errorf("%+v: got %v", c, err)
 		}
 		if window := m.window(); c.isQuorum && window != 1 {

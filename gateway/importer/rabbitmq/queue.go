@@ -52,7 +52,7 @@ func (r *RabbitMQ) moveOver(ctx context.Context, q *rabbitQueue, isShared bool) 
 		move = m.moveBy091
 	}
 	if err := move(ctx); err != nil {
-		if importer.IsLasting(err) {
+		if importer.IsPermanent(err) {
 			_ = c.closeAfterAcks(q.name) // an unresponsive source requeues the messages itself
 		}
 		return err
@@ -83,7 +83,7 @@ func (m *queueMove) checkServed(isServed bool) error {
 		m.q.served = time.Now()
 	case time.Since(m.q.served) <= m.Patience:
 	case !m.Follow:
-		return importer.Lasting{Err: why}
+		return importer.Permanent{Err: why}
 	default:
 		m.WarnOnce("%v: %v", m.q, why)
 	}
@@ -172,7 +172,7 @@ func (m *queueMove) offer(ctx context.Context, d *deliveries, check func(importa
 		if m.Follow && m.holdsOthersUp() && (len(d.messages) == 0 || !m.q.isQuorum) {
 			m.WarnOnce("%v: %v", m.q, full)
 			m.q.wasFull = true
-			return importer.Lasting{Err: errGaveWay}
+			return importer.Permanent{Err: errGaveWay}
 		}
 		return importer.Local{Err: fmt.Errorf("%v: %w", m.q, full)}
 	})
@@ -180,9 +180,9 @@ func (m *queueMove) offer(ctx context.Context, d *deliveries, check func(importa
 		err = fmt.Errorf("%w, and has been for %v (-patience); start its consumers at Polylog", full, m.Patience)
 	}
 	if err != nil {
-		return stored, importer.Lasting{Err: err}
+		return stored, importer.Permanent{Err: err}
 	}
-	m.capacity = stored.Room
+	m.capacity = stored.FreeSpace
 	return stored, nil
 }
 
@@ -197,7 +197,7 @@ func (m *queueMove) store091(ctx context.Context, d *deliveries, acksParts bool)
 		}
 		return nil
 	})
-	if importer.IsLasting(err) {
+	if importer.IsPermanent(err) {
 		_ = m.c.giveBack() // an unresponsive source requeues the messages itself
 		m.warnOfReturn()
 	}

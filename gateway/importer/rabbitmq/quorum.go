@@ -62,7 +62,7 @@ func (m *queueMove) awaitCapacity(ctx context.Context) error {
 		}
 	}
 	_, err := m.offer(ctx, new(deliveries), func(s importapi.Stored) error {
-		if s.Room != nil && *s.Room <= 0 {
+		if s.FreeSpace != nil && *s.FreeSpace <= 0 {
 			m.warnOfExpiry()
 			return errTargetFull
 		}

@@ -77,19 +77,19 @@ type rabbitQueue struct {
 	isFederated bool   // one of its messages came through federation
 	consumers   uint32 // consumers at the source at the last poll
 
-	deliveryLimit int64          // the lowest delivery limit that the queue may have
-	known         []sighting     // the queue's first messages, which the import has inspected and requeued
-	hasTwins      bool           // the last inspection found equal bodies from both protocols
-	suspects      int            // number of upcoming messages that may include one that the source cannot convert
-	ownReturns    map[uint32]int // the messages that only the import has requeued, by bodySum
+	deliveryLimit  int64          // the lowest delivery limit that the queue may have
+	known          []sighting     // the queue's first messages, which the import has inspected and requeued
+	hasProxyQueues bool           // the last inspection found equal bodies from both protocols
+	suspects       int            // number of upcoming messages that may include one that the source cannot convert
+	ownReturns     map[uint32]int // the messages that only the import has requeued, by bodySum
 
 	withheld  error     // why the import gets no messages from the queue, as known when the importer started
 	otherExit string    // how else messages leave the queue at the source, if the source reports that
 	served    time.Time // when the source last delivered from the queue, or had nothing to deliver
 
 	// These fields apply to a stream.
-	progress streamProgress
-	seam     seam
+	progress    streamProgress
+	resumePoint resumePoint
 
 	// These fields schedule the queue's turns (turns.go, channels.go).
 	isUrgent   bool // the queue has a short TTL at the source
@@ -197,7 +197,7 @@ func (r *RabbitMQ) runOneWay(ctx context.Context, began time.Time) (importer.Sum
 	if r.DryRun {
 		return r.plan(), r.leaveUnread(ctx)
 	}
-	if err := r.checkSeams(ctx); err != nil {
+	if err := r.checkResumePoints(ctx); err != nil {
 		return nil, err
 	}
 	err = r.transferUntilLoop(ctx, file, k)
@@ -264,7 +264,7 @@ func (r *RabbitMQ) transfer(ctx context.Context, q *rabbitQueue) error {
 	return r.OrLeave(ctx, q.object(), r.Persist(ctx, func() error {
 		err := r.inTurns(ctx, q, step)
 		q.progress.noteFailure(err)
-		if err != nil && (!importer.IsLasting(err) || errtype.Is[importer.Away](err)) { // the list of skipped objects names the queue
+		if err != nil && (!importer.IsPermanent(err) || errtype.Is[importer.Away](err)) { // the list of skipped objects names the queue
 			err = fmt.Errorf("%v: %w", q, err)
 		}
 		return err

@@ -42,9 +42,9 @@ var ruleKinds = []*ruleKind{
 	{name: "policy", section: "policies", path: "policies/$vhost/$name", compared: []string{"pattern", "apply-to", "priority", "definition"}},
 	{name: "operator policy", section: "parameters", is: isComponent("operator_policy"), path: "operator-policies/$vhost/$name", compared: []string{"value"}},
 	{name: "limit", section: "parameters", is: isComponent("vhost-limits"), path: "vhost-limits/$vhost", limits: "value"},
-	{name: "parameter", section: "parameters", path: "parameters/$component/$vhost/$name", isKept: true, is: isLastingLink},
+	{name: "parameter", section: "parameters", path: "parameters/$component/$vhost/$name", isKept: true, is: isPermanentLink},
 	{name: "parameter", section: "parameters", path: "parameters/$component/$vhost/$name", is: func(f fields) bool {
-		return !isComponent("operator_policy")(f) && !isComponent("vhost-limits")(f) && !isLastingLink(f)
+		return !isComponent("operator_policy")(f) && !isComponent("vhost-limits")(f) && !isPermanentLink(f)
 	}},
 	{name: "stream", section: "queues", path: "queues/$vhost/$name", isKept: true, is: func(f fields) bool {
 		return f.object("arguments").text("x-queue-type") == "stream"

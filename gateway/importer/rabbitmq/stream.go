@@ -20,11 +20,11 @@ func (r *RabbitMQ) openStream(ctx context.Context, q *rabbitQueue) (state import
 	if err := r.Get(ctx, q.path(), new(struct{})); err != nil {
 		return state, err
 	}
-	wish := importapi.Topic{Name: q.name, Partitions: 1}
-	if wish.Source, err = r.streamSource(ctx, q); err != nil {
+	requested := importapi.Topic{Name: q.name, Partitions: 1}
+	if requested.Source, err = r.streamSource(ctx, q); err != nil {
 		return state, err
 	}
-	err = r.Post(ctx, q.vhost, fmt.Sprintf("topic?dry_run=%t", r.DryRun), wish, &state)
+	err = r.Post(ctx, q.vhost, fmt.Sprintf("topic?dry_run=%t", r.DryRun), requested, &state)
 	q.finished = state.Finished
 	q.progress.noteFinished(state.Finished)
 	return state, err
@@ -76,9 +76,9 @@ const (
 	// quietAnswers is how many empty responses the source must give before a stream counts as fully
 	// read.
 	quietAnswers = 2
-	// seamAnswers is how many empty responses show that the source no longer has the last copied
-	// message.
-	seamAnswers = 6
+	// resumePointAnswers is how many empty responses show that the source no longer has the last
+	// copied message.
+	resumePointAnswers = 6
 	// busyTime is how long a stream is read beyond the end that it had at the start.
 	busyTime = 5 * time.Second
 )
@@ -100,8 +100,8 @@ func (r *RabbitMQ) copyStream(ctx context.Context, q *rabbitQueue) error {
 		r.Total.Add(max(last-next, 0))
 	}
 	from := next
-	if r.hasSeam(q, next) {
-		if err := r.readSeam(ctx, q, next); err != nil {
+	if r.hasResumePoint(q, next) {
+		if err := r.readResumePoint(ctx, q, next); err != nil {
 			return err
 		}
 		from--
@@ -116,17 +116,17 @@ func (r *RabbitMQ) copyStream(ctx context.Context, q *rabbitQueue) error {
 
 // copyFrom copies from the offset next. Without Follow it ends soon after the offset last.
 func (r *RabbitMQ) copyFrom(ctx context.Context, s streamReader, q *rabbitQueue, next, last int64) error {
-	isAtSeam := r.hasSeam(q, next)
+	isAtResumePoint := r.hasResumePoint(q, next)
 	var reached time.Time
 	for answers, began := 0, time.Now(); ctx.Err() == nil; {
 		asked := time.Now()
 		d, isQuiet, err := s.read(batchBytes)
-		if err == nil && isAtSeam && len(d.messages) > 0 {
-			isAtSeam, err = false, q.passSeam(&d)
+		if err == nil && isAtResumePoint && len(d.messages) > 0 {
+			isAtResumePoint, err = false, q.passResumePoint(&d)
 		}
-		if err == nil && !isAtSeam {
+		if err == nil && !isAtResumePoint {
 			q.progress.note(asked, len(d.messages), isQuiet)
-		} else if err == nil && answers >= seamAnswers {
+		} else if err == nil && answers >= resumePointAnswers {
 			q.progress.noteFailure(errShorter)
 			r.WarnOnce("%v: %v", q, errShorter)
 		}
@@ -145,7 +145,7 @@ func (r *RabbitMQ) copyFrom(ctx context.Context, s streamReader, q *rabbitQueue,
 		}
 		// Until the source responds, a message may be in flight, and each new turn would restart its
 		// transfer.
-		if isHeard := isQuiet && (!isAtSeam || answers > seamAnswers) || len(d.messages) > 0; r.Follow && isHeard && r.ownTurns.isWanted(began, isQuiet) {
+		if isHeard := isQuiet && (!isAtResumePoint || answers > resumePointAnswers) || len(d.messages) > 0; r.Follow && isHeard && r.ownTurns.isWanted(began, isQuiet) {
 			return errGaveWay
 		}
 		if next <= last || r.Follow {
@@ -165,7 +165,7 @@ func (r *RabbitMQ) copyFrom(ctx context.Context, s streamReader, q *rabbitQueue,
 func (r *RabbitMQ) storeStreamed(ctx context.Context, s streamReader, q *rabbitQueue, next int64, d *deliveries) (int64, error) {
 	first, n := d.messages[0].Offset, len(d.messages)
 	if first < next {
-		return 0, importer.Lastingf("the source continues at offset %d, and the stream here at %d: they are not the same stream", first, next)
+		return 0, importer.Permanentf("the source continues at offset %d, and the stream here at %d: they are not the same stream", first, next)
 	}
 	request := importapi.Messages{Queue: q.name, From: next, HasSections: d.hasSections, Messages: d.messages}
 	if err := r.Post(ctx, q.vhost, "messages", request.Encode(), nil); err != nil {
@@ -174,7 +174,7 @@ func (r *RabbitMQ) storeStreamed(ctx context.Context, s streamReader, q *rabbitQ
 	q.moved += int64(n)
 	q.progress.copied.Add(int64(n))
 	r.Done.Add(int64(n))
-	q.seam = seamOf(d.messages[n-1])
+	q.resumePoint = resumePointOf(d.messages[n-1])
 	if next == 0 { // the source's stream may begin at a later offset
 		next = first
 	}
@@ -189,7 +189,7 @@ func (r *RabbitMQ) storeStreamed(ctx context.Context, s streamReader, q *rabbitQ
 func takeOffset(m *importapi.Message) (err error) {
 	var p message.Properties
 	if err := p.Parse(m.Properties); err != nil {
-		return importer.Lastingf("reading a message's properties: %v", err)
+		return importer.Permanentf("reading a message's properties: %v", err)
 	}
 	found := false
 	for it := p.Headers.Fields(); it.Next(); {
@@ -198,7 +198,7 @@ func takeOffset(m *importapi.Message) (err error) {
 		}
 	}
 	if !found {
-		return importer.Lastingf("a message lacks the header %s", streamOffset)
+		return importer.Permanentf("a message lacks the header %s", streamOffset)
 	}
 	m.Properties, err = editHeaders(m.Properties, []string{streamOffset}, nil)
 	return err

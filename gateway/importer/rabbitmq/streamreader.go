@@ -77,7 +77,7 @@ func (s *streamReader10) readOnce(maxBytes int) (d deliveries, err error) {
 		}
 		m, err := imported(&s.converter, payload, sight(payload, false).isPlain, s.q)
 		if err == nil && m.Offset < 0 {
-			err = importer.Lastingf("a message lacks the annotation %s", streamOffset)
+			err = importer.Permanentf("a message lacks the annotation %s", streamOffset)
 		}
 		d.refused = err
 		if err != nil {

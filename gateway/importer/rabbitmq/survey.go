@@ -32,7 +32,7 @@ func (r *RabbitMQ) awaitSides(ctx context.Context) error {
 		case isAway(err):
 			return errors.New(err.Error()) // drop the wrapper, so that the error is not permanent
 		}
-		return importer.Lasting{Err: err}
+		return importer.Permanent{Err: err}
 	})
 }
 

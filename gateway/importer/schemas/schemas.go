@@ -140,7 +140,7 @@ func (s *Schemas) copyVersion(ctx context.Context, v subjectVersion, isDeleted *
 		if r := (subjectVersion{d.References[i].Subject, d.References[i].Version}); r.version > 0 {
 			// Locally, that version may be a different schema, which would change this schema's meaning.
 			if err = s.copyVersion(ctx, r, nil); err == nil && s.IsLeft(r.String()) {
-				err = importer.Lastingf("it refers to %v, which is not imported", r)
+				err = importer.Permanentf("it refers to %v, which is not imported", r)
 			}
 		}
 	}
@@ -245,7 +245,7 @@ func (s *Schemas) fetch(ctx context.Context, path string, answer any) error {
 		defer cancel()
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.URL+path, nil)
 		if err != nil {
-			return importer.Lasting{Err: err}
+			return importer.Permanent{Err: err}
 		}
 		req.Header.Set("Accept", "application/vnd.schemaregistry.v1+json, application/json")
 		if s.User != "" {
@@ -264,7 +264,7 @@ func (s *Schemas) fetch(ctx context.Context, path string, answer any) error {
 		}
 		err = body.Decode(answer)
 		if errtype.Is[*json.SyntaxError](err) || errtype.Is[*json.UnmarshalTypeError](err) {
-			return importer.Lastingf("the source's response to %s does not come from a schema registry", path)
+			return importer.Permanentf("the source's response to %s does not come from a schema registry", path)
 		}
 		return err
 	})

@@ -20,7 +20,7 @@ type address struct {
 }
 
 // addressShared addresses a message to a shared queue. It uses the default exchange only if that
-// changes nothing. An inlet ignores the message's own key and its CC header.
+// changes nothing. An ingress exchange ignores the message's own key and its CC header.
 func addressShared(m importapi.Message, queue string, passesRetries bool) address {
 	var p message.Properties
 	a := address{key: m.RoutingKey, properties: m.Properties}
@@ -31,17 +31,17 @@ func addressShared(m importapi.Message, queue string, passesRetries bool) addres
 	if isRead && len(m.Exchange) == 0 && string(m.RoutingKey) == queue && !hasHeader(&p, "CC") && !hasHeader(&p, "BCC") {
 		return a
 	}
-	a.exchange = inletName(queue, "")
+	a.exchange = ingressName(queue, "")
 	if !isRead {
 		return a
 	}
 	if passesRetries {
-		a.exchange = inletName(queue, string(m.Exchange))
+		a.exchange = ingressName(queue, string(m.Exchange))
 	}
 	a.properties = withHeaders(&p, m.Properties, func(b *message.TableBuilder) {
 		b.Text(exchangeHeader, string(m.Exchange))
 		if _, needsKey := exchangeOf(a.exchange); needsKey {
-			addBCC(b, inletKey)
+			addBCC(b, ingressKey)
 		}
 	}, exchangeHeader, "BCC")
 	return a
@@ -77,8 +77,8 @@ func Restore(messages []importapi.Message) []importapi.Message {
 	restored := make([]importapi.Message, len(messages))
 	for i, m := range messages {
 		var p message.Properties
-		if m = withoutInlet(m); bytes.Contains(m.Properties, []byte(twinPrefix)) && p.Parse(m.Properties) == nil {
-			if original, isTwin := originalOf(string(p.ReplyTo)); isTwin {
+		if m = withoutIngress(m); bytes.Contains(m.Properties, []byte(proxyQueuePrefix)) && p.Parse(m.Properties) == nil {
+			if original, isProxyQueue := originalOf(string(p.ReplyTo)); isProxyQueue {
 				p.ReplyTo = []byte(original)
 				if changed, err := p.AppendTo(nil); err == nil { // properties that were parsed can always be encoded
 					m.Properties = changed
@@ -90,12 +90,12 @@ func Restore(messages []importapi.Message) []importapi.Message {
 	return restored
 }
 
-// withoutInlet undoes what an inlet has changed in a message that leaves the source. A retry that
-// went through the inlet may lack the header.
-func withoutInlet(m importapi.Message) importapi.Message {
+// withoutIngress undoes what an ingress exchange has changed in a message that leaves the source. A
+// retry that went through the ingress exchange may lack the header.
+func withoutIngress(m importapi.Message) importapi.Message {
 	var p message.Properties
 	if bytes.Contains(m.Properties, []byte(exchangeHeader)) && p.Parse(m.Properties) == nil && hasHeader(&p, exchangeHeader) {
-		if v, _ := p.Headers.Get(exchangeHeader); bytes.HasPrefix(m.Exchange, []byte(inletPrefix)) {
+		if v, _ := p.Headers.Get(exchangeHeader); bytes.HasPrefix(m.Exchange, []byte(ingressPrefix)) {
 			text, _ := v.Text()
 			m.Exchange = text[:min(len(text), nameMax)]
 		}
@@ -104,7 +104,7 @@ func withoutInlet(m importapi.Message) importapi.Message {
 	if exchange, has := exchangeOf(string(m.Exchange)); has {
 		m.Exchange = []byte(exchange)
 	}
-	if bytes.Contains(m.Properties, []byte(inletPrefix)) && p.Parse(m.Properties) == nil && hasHeader(&p, "x-death") {
+	if bytes.Contains(m.Properties, []byte(ingressPrefix)) && p.Parse(m.Properties) == nil && hasHeader(&p, "x-death") {
 		fields := p.Headers.Fields()
 		p.Headers = message.Table{}
 		m.Properties = withHeaders(&p, m.Properties, func(b *message.TableBuilder) {
@@ -122,8 +122,8 @@ func withoutInlet(m importapi.Message) importapi.Message {
 	return m
 }
 
-// copyDeath copies a dead letter's history without the inlets, because tools republish a dead
-// letter to the exchange in its history.
+// copyDeath copies a dead letter's history without the ingress exchanges, because tools republish a
+// dead letter to the exchange in its history.
 func copyDeath(b *message.TableBuilder, name string, v message.Value) {
 	text, _ := v.Text()
 	if table, is := v.Table(); is {
@@ -138,16 +138,17 @@ func copyDeath(b *message.TableBuilder, name string, v message.Value) {
 			copyDeath(b, "", it.Value())
 		}
 		b.Close()
-	} else if bytes.HasPrefix(text, []byte(inletPrefix)) && strings.HasSuffix(name, "exchange") {
+	} else if bytes.HasPrefix(text, []byte(ingressPrefix)) && strings.HasSuffix(name, "exchange") {
 		exchange, _ := exchangeOf(string(text))
 		b.Text(name, exchange)
-	} else if string(text) != inletKey {
+	} else if string(text) != ingressKey {
 		b.Value(name, v)
 	}
 }
 
-// withoutTwin gives a message that leaves a queue the key that it would have without twins.
-func withoutTwin(m importapi.Message, q *queue) importapi.Message {
+// withoutProxyQueue gives a message that leaves a queue the key that it would have without proxy
+// queues.
+func withoutProxyQueue(m importapi.Message, q *queue) importapi.Message {
 	if q.original != "" {
 		m.RoutingKey = bytes.ReplaceAll(m.RoutingKey, []byte(q.name), []byte(q.original))
 	}

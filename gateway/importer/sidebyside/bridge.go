@@ -109,8 +109,8 @@ type Bridge struct {
 	// Impersonates is set if the user may publish with any user-id on the source broker.
 	Impersonates atomic.Bool
 	// handshakeName is the source's cluster name as links see it, or nil before the first connection.
-	handshakeName atomic.Pointer[string]
-	quorumTwins   atomic.Int64 // see quorumDeclarationsMax
+	handshakeName     atomic.Pointer[string]
+	quorumProxyQueues atomic.Int64 // see quorumDeclarationsMax
 	// Consuming and declaring use separate connections to each broker, because the memory budget can
 	// stall consuming and a resource alarm can block publishing.
 	consuming, declaring [2]*amqpclient.Pool
@@ -164,10 +164,10 @@ type vhost struct {
 	heard     time.Time         // when the node last reported its queue usage
 	queues    map[string]*queue // the queues that both brokers share
 	relays    map[string]*queue // by their names at the source; see relays.go
-	temporary tally             // totals for all twins; see twins.go
+	temporary tally             // totals for all proxy queues; see proxyqueues.go
 	conflicts map[string]string // by object, the conflicts found in the last poll
 	hindered  map[string]string // by queue, a conflict that affects routing to it
-	misbound  []string          // see inexactTwins
+	misbound  []string          // see inexactProxyQueues
 	fedBy     map[string]string // by queue, a mismatched policy that can send messages to it
 	isBehind  bool              // the last poll could not apply its changes
 	compared  Comparison

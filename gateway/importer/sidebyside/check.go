@@ -17,8 +17,8 @@ import (
 
 // Findings holds the results of Check for one vhost.
 type Findings struct {
-	// Obstacle is why the vhost cannot be joined, or nil.
-	Obstacle error
+	// Blocker is why the vhost cannot be joined, or nil.
+	Blocker error
 	// Conflicts holds the reason for each object whose declarations differ.
 	Conflicts map[string]string
 	// These fields list the objects whose messages are not forwarded in the usual way.
@@ -57,7 +57,7 @@ func (b *Bridge) Check(ctx context.Context, name string, isNew bool) (f Findings
 			err = v.checkLinks(ctx, views)
 		}
 		if errtype.Is[fatal](err) || statusOf(err) == http.StatusForbidden {
-			return Findings{Obstacle: err}, nil
+			return Findings{Blocker: err}, nil
 		}
 		if err != nil {
 			return f, err
@@ -143,7 +143,7 @@ func (v *vhost) checkRights(ctx context.Context, w where) error {
 // explicitly.
 func matchesAll(pattern string) bool {
 	matches, err := access.CompilePattern(pattern)
-	return err == nil && !slices.ContainsFunc([]string{lockName, inletName("a", "b"), twinName("amq.gen-a"), "amq.default", "Q7 ~"}, func(name string) bool {
+	return err == nil && !slices.ContainsFunc([]string{lockName, ingressName("a", "b"), proxyQueueName("amq.gen-a"), "amq.default", "Q7 ~"}, func(name string) bool {
 		is, err := matches(name)
 		return !is || err != nil
 	})

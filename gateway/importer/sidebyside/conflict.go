@@ -24,7 +24,7 @@ const hiddenReason = "an argument at the source has a type that cannot be copied
 const nestedReason = "an array or a table in its arguments has other types here than at the source, which compares them; " +
 	"bind with the same types on both brokers"
 
-const twinReason = "an exclusive queue is bound to this exchange with an argument that cannot be copied, such as a timestamp, so it may miss " +
+const proxyQueueReason = "an exclusive queue is bound to this exchange with an argument that cannot be copied, such as a timestamp, so it may miss " +
 	"the other broker's messages; use a string or a plain number"
 
 const staleReason = "only the source has it, and already had it at -finish, so it may have been deleted here since; " +
@@ -159,7 +159,7 @@ func (s *session) noteConflicts(views [2]*view) {
 		all = append(all, r.conflict)
 	}
 	conflicts, hindered := reasonsOf(all, s.name), hinderedBy(all, views, s.name)
-	onlyHere, misbound := s.streamsOnlyHere(views), inexactTwins(views)
+	onlyHere, misbound := s.streamsOnlyHere(views), inexactProxyQueues(views)
 	omitted := append(s.omittedIn(views[there]), s.excludedTopics(views)...)
 	s.mu.Lock()
 	known := s.conflicts

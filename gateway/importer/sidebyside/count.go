@@ -27,7 +27,7 @@ type tally struct {
 	refusals, dropped atomic.Int64
 }
 
-// queue is a shared queue, a twin or a relay. vhost.mu guards its fields.
+// queue is a shared queue, a proxy queue or a relay. vhost.mu guards its fields.
 type queue struct {
 	name string
 	*tally
@@ -47,7 +47,7 @@ type queue struct {
 	isSilent       bool // the queue's last count timed out
 	isDegraded     bool // the queue is a quorum queue, and one of its nodes is down
 	mayCountDead   bool // the queue's count may include consumers on the node that is down
-	isUnreplicated bool // the queue is a relay or a twin on a single node
+	isUnreplicated bool // the queue is a relay or a proxy queue on a single node
 
 	lastSpill spill // the last refused message, which may have been dead-lettered
 
@@ -65,7 +65,7 @@ type queue struct {
 	holdAfter   time.Time
 	holdsFailed int
 
-	// These fields apply to a twin. A twin's active is when a message last named it.
+	// These fields apply to a proxy queue. A proxy queue's active is when a message last named it.
 	original     string
 	gone, probed time.Time // gone is when the original was first found missing
 }

@@ -24,8 +24,9 @@ func (b *Bridge) WasJoined(ctx context.Context, name string) (bool, error) {
 	return false, nil // the node is older, or lacks the vhost
 }
 
-// Dismantle deletes a vhost's twins and inlets, and drains its relays. No importer may be running.
-// A queue that stays at the source keeps its inlets, because its messages name them for retries.
+// Dismantle deletes a vhost's proxy queues and ingress exchanges, and drains its relays. No
+// importer may be running. A queue that stays at the source keeps its ingress exchanges, because
+// its messages name them for retries.
 func (b *Bridge) Dismantle(ctx context.Context, name string) error {
 	v := b.vhost(name)
 	for _, s := range v.sides {
@@ -42,9 +43,9 @@ func (b *Bridge) Dismantle(ctx context.Context, name string) error {
 			return err
 		}
 		var queues, exchanges []string
-		kept := b.inletsThatStay(t.Topology)
+		kept := b.ingressesThatStay(t.Topology)
 		for _, q := range t.Queues {
-			if _, isTwin := originalOf(q.Name); isTwin {
+			if _, isProxyQueue := originalOf(q.Name); isProxyQueue {
 				queues = append(queues, q.Name)
 			}
 		}
@@ -136,14 +137,14 @@ func (b *Bridge) Drain(ctx context.Context, name string, patience time.Duration)
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		var obstacle error
+		var blocker error
 		for _, q := range listed {
 			switch {
 			case s.queues[q.Name] == nil:
 			case q.Unacked > 0: // such a message is requeued when its client leaves
-				obstacle = errors.New(s.queueObject(q.Name) + " has messages that a client here has not acknowledged; stop that client")
-			case q.Ready > 0 && obstacle == nil: // the message may have been requeued since the poll counted
-				obstacle = errors.New(s.queueObject(q.Name) + " still has messages here")
+				blocker = errors.New(s.queueObject(q.Name) + " has messages that a client here has not acknowledged; stop that client")
+			case q.Ready > 0 && blocker == nil: // the message may have been requeued since the poll counted
+				blocker = errors.New(s.queueObject(q.Name) + " still has messages here")
 			}
 		}
 		last := began // when a pump last took a message
@@ -153,17 +154,17 @@ func (b *Bridge) Drain(ctx context.Context, name string, patience time.Duration)
 			}
 			switch object := importapi.Object("queue", name, s.name); {
 			case !b.IsThere(name) && q.counts[here].ready > 0:
-				obstacle = errors.New(object + " would keep messages here; name it in -there, or in -except-queues")
+				blocker = errors.New(object + " would keep messages here; name it in -there, or in -except-queues")
 			case !b.IsThere(name):
 			case q.counts[here].consumers > 0:
 				return false, fmt.Errorf("%s still has consumers here; move them back first", object)
 			case q.counts[here].ready > 0 || q.trouble != "":
-				obstacle = errors.New(object + " still has messages here: " + cmp.Or(q.trouble, s.conflicts[object], "they are not forwarded"))
+				blocker = errors.New(object + " still has messages here: " + cmp.Or(q.trouble, s.conflicts[object], "they are not forwarded"))
 			}
 		}
-		if obstacle != nil && time.Since(last) > patience {
-			return false, obstacle
+		if blocker != nil && time.Since(last) > patience {
+			return false, blocker
 		}
-		return obstacle == nil && time.Since(last) > 2*takeoverPause, nil
+		return blocker == nil && time.Since(last) > 2*takeoverPause, nil
 	})
 }

@@ -17,7 +17,7 @@ var builtInExchanges = []string{"amq.direct", "amq.fanout", "amq.headers", "amq.
 func (s *session) exchangeRows(rows []importapi.Row) (exchanges []importapi.Row) {
 	s.mu.Lock()
 	views, upstream := s.views, s.compared.Upstream
-	forward, backward := s.publishObstacles(rows)
+	forward, backward := s.publishBlockers(rows)
 	conflicts := s.conflicts // a poll replaces the map
 	s.mu.Unlock()
 	if views[here] == nil {
@@ -70,9 +70,9 @@ func (s *session) exchangeRows(rows []importapi.Row) (exchanges []importapi.Row)
 	return exchanges
 }
 
-// publishObstacles returns the destinations that keep their publishers from migrating, and from
+// publishBlockers returns the destinations that keep their publishers from migrating, and from
 // rolling back. It is called with vhost.mu held.
-func (v *vhost) publishObstacles(rows []importapi.Row) (forward, backward map[End]string) {
+func (v *vhost) publishBlockers(rows []importapi.Row) (forward, backward map[End]string) {
 	forward, backward = map[End]string{}, map[End]string{}
 	block := func(direction map[End]string, kind, name, reason string) {
 		direction[End{"queue", name}] = fmt.Sprintf("it routes to %s '%s': %s", kind, name, reason)
@@ -102,7 +102,7 @@ func (v *vhost) publishObstacles(rows []importapi.Row) (forward, backward map[En
 		}
 	}
 	for _, name := range v.misbound {
-		forward[End{"exchange", name}], backward[End{"exchange", name}] = twinReason, twinReason
+		forward[End{"exchange", name}], backward[End{"exchange", name}] = proxyQueueReason, proxyQueueReason
 	}
 	return forward, backward
 }

@@ -156,7 +156,7 @@ func (v *vhost) renewHere(ctx context.Context, queues []*queue) []bool {
 	defer giveUp()
 	isRenewed := make([]bool, len(queues))
 	logstore.InParallel(nil, changesAtOnce, len(queues), func(i int) {
-		_, err := (&nodeQueue{node: v.sides[here], q: queues[i]}).Room(ctx, true)
+		_, err := (&nodeQueue{node: v.sides[here], q: queues[i]}).FreeSpace(ctx, true)
 		if err != nil && statusOf(err) == 0 { // the node is down
 			giveUp()
 		}

@@ -81,7 +81,7 @@ func (v *vhost) departedRows() (rows []importapi.Row) {
 			continue
 		}
 		row := importapi.Row{Kind: "queue", Name: name, Verdict: importapi.MayMove, Reason: "it was deleted after its last use, so its clients must declare it again"}
-		if policy := v.policyObstacle(name); policy != "" {
+		if policy := v.policyBlocker(name); policy != "" {
 			row.Withhold(policy)
 		}
 		if len(v.queues)+len(rows) < importapi.RowsMax { // the row must not displace an existing queue's

@@ -13,8 +13,8 @@ import (
 // therefore has one lock name per node. The lock at Polylog still excludes an importer whose node
 // is only partitioned.
 
-// spareLockPrefix starts with inletPrefix, so that older importers ignore these queues.
-const spareLockPrefix = inletPrefix + "lock."
+// spareLockPrefix starts with ingressPrefix, so that older importers ignore these queues.
+const spareLockPrefix = ingressPrefix + "lock."
 
 // freeLock returns the name of the lock to take, or a lockedError if a running node has one. It
 // asks the API, because RabbitMQ logs an error for each refused declaration.

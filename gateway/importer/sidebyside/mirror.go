@@ -98,12 +98,12 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	for _, c := range s.readBack(ctx, bound) {
 		agree(c)
 	}
-	step(p.twinBindings, s.bindTwin, func(change) {})
-	p.twinUnbinds = slices.DeleteFunc(p.twinUnbinds, func(c change) bool {
+	step(p.proxyQueueBindings, s.bindProxyQueue, func(change) {})
+	p.proxyQueueUnbinds = slices.DeleteFunc(p.proxyQueueUnbinds, func(c change) bool {
 		original, _ := originalOf(c.binding.Destination)
 		return c.on == here && !s.stability.trusts(original)
 	})
-	step(p.twinUnbinds, s.delete, func(change) {})
+	step(p.proxyQueueUnbinds, s.delete, func(change) {})
 	relays := s.planRelays(views, p.exchanges)
 	s.noteMissingBindings(relays)
 	var declared []string

@@ -137,9 +137,9 @@ func (s *session) viewSource(ctx context.Context) (*view, error) {
 	return source, nil
 }
 
-// outageObstacle returns why a queue's state at the source is unknown, or "". It is called with
+// outageBlocker returns why a queue's state at the source is unknown, or "". It is called with
 // vhost.mu held.
-func (v *vhost) outageObstacle(q *queue) (reason string) {
+func (v *vhost) outageBlocker(q *queue) (reason string) {
 	switch {
 	case q.isSilent:
 		reason = "the queue does not respond at the source; check its node"

@@ -21,10 +21,10 @@ type change struct {
 
 // plan holds the changes that one poll makes.
 type plan struct {
-	exchanges, queues, bindings []change // objects to create, in this order
-	deletions                   []change
-	twinBindings, twinUnbinds   []change
-	expired                     map[item]bool // the queues that are created because they have expired
+	exchanges, queues, bindings           []change // objects to create, in this order
+	deletions                             []change
+	proxyQueueBindings, proxyQueueUnbinds []change
+	expired                               map[item]bool // the queues that are created because they have expired
 }
 
 // usage describes how the remaining copy of a queue is used.
@@ -87,7 +87,7 @@ func (p *planner) plan(views [2]*view, now time.Time, use func(where, string) us
 		}
 	}
 	clear(p.restored)
-	g.planTwins()
+	g.planProxyQueues()
 	for _, c := range lone { // a new binding needs its exchanges
 		if b := c.binding; b != nil && g.hasQueueOf(c) && (!p.agreed.has(c.item) && !past[c.item] || g.created[c.on.other()][destinationItem(b)]) {
 			g.createExchange(c.on.other(), b.Source)
@@ -265,19 +265,19 @@ func (g *planning) hasDifferingEnd(b *importapi.Binding) bool {
 	return differs(exchangeItem(b.Source)) || differs(destinationItem(b))
 }
 
-// planTwins gives each twin the bindings of its original.
-func (g *planning) planTwins() {
+// planProxyQueues gives each proxy queue the bindings of its original.
+func (g *planning) planProxyQueues() {
 	for _, w := range bothSides {
-		wanted, present := g.views[w.other()].forTwins, g.views[w].ofTwins
+		wanted, present := g.views[w.other()].forProxyQueues, g.views[w].ofProxyQueues
 		for i, b := range wanted {
 			if present[i] == nil {
 				g.createExchange(w, b.Source)
-				g.twinBindings = append(g.twinBindings, change{w, i, object{binding: b}})
+				g.proxyQueueBindings = append(g.proxyQueueBindings, change{w, i, object{binding: b}})
 			}
 		}
 		for i, b := range present {
 			if wanted[i] == nil {
-				g.twinUnbinds = append(g.twinUnbinds, change{w, i, object{binding: b}})
+				g.proxyQueueUnbinds = append(g.proxyQueueUnbinds, change{w, i, object{binding: b}})
 			}
 		}
 	}

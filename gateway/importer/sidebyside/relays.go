@@ -209,7 +209,7 @@ func (v *vhost) relayRows() (rows []importapi.Row) {
 		if q.isUnreplicated {
 			row.Reason += "; its queue at the source " + unreplicated
 		}
-		if reason := v.relayObstacle(q); reason != "" {
+		if reason := v.relayBlocker(q); reason != "" {
 			row.Withhold(reason)
 		}
 		row.BlockRollback(lacksTopic)
@@ -225,14 +225,14 @@ func (v *vhost) limitOn(q *queue) (policy string) {
 	return v.compared.LimitOn(q.name)
 }
 
-func (v *vhost) relayObstacle(q *queue) string {
+func (v *vhost) relayBlocker(q *queue) string {
 	switch n := q.counts[there]; {
 	case slices.Contains(v.onlyHere, q.topic) && time.Since(v.deserted) > importapi.VerdictLife:
 		return "it captures only the messages that are published at Polylog; migrate all publishers"
 	case !q.wasListed && !q.isRetired:
 		return cmp.Or(v.conflicts[v.queueObject(q.name)], "its queue at the source is being declared")
-	case v.outageObstacle(q) != "":
-		return v.outageObstacle(q)
+	case v.outageBlocker(q) != "":
+		return v.outageBlocker(q)
 	case !n.exists:
 		return fmt.Sprintf("the source cannot reach its queue '%s'; start that queue's node", q.name)
 	case q.missing != "":
@@ -244,7 +244,7 @@ func (v *vhost) relayObstacle(q *queue) string {
 	case n.consumers > 0:
 		return fmt.Sprintf("a client at the source consumes its messages from '%s'; stop that client", q.name)
 	}
-	return q.forwardingObstacle()
+	return q.forwardingBlocker()
 }
 
 // RelayWarning is the text that precedes the names of the topics that get relays.

@@ -12,7 +12,8 @@ import (
 )
 
 // While the node of a bound classic queue is down, RabbitMQ drops that queue's messages or nacks
-// their publishers. On a cluster, the importer's relays and twins are therefore quorum queues.
+// their publishers. On a cluster, the importer's relays and proxy queues are therefore quorum
+// queues.
 
 const (
 	// noDeliveryLimit is effectively unlimited. RabbitMQ 3 and 4 have no common value for no limit.
@@ -20,10 +21,11 @@ const (
 	// quorumNameMax limits the names of a vhost and a quorum queue together, because RabbitMQ joins
 	// them into an Erlang atom of at most 255 characters.
 	quorumNameMax = 250
-	// quorumTwinsMax limits a vhost's replicated twins, because each one is a Raft cluster.
-	quorumTwinsMax = 1000
-	// quorumDeclarationsMax limits the replicated twins that one process declares. RabbitMQ never
-	// frees their atoms, and crashes at five million.
+	// quorumProxyQueuesMax limits a vhost's replicated proxy queues, because each one is a Raft
+	// cluster.
+	quorumProxyQueuesMax = 1000
+	// quorumDeclarationsMax limits the replicated proxy queues that one process declares. RabbitMQ
+	// never frees their atoms, and crashes at five million.
 	quorumDeclarationsMax = 100_000
 )
 
@@ -34,9 +36,9 @@ const (
 
 var outageLoss = importapi.Loss{What: "the node of its unreplicated relay queue at the source was down, so it may have LOST messages"}
 
-// ownQueue returns the declaration of a relay or a twin at the source. Its dead-letter exchange is
-// the marker exchange, which has no bindings, so that no policy can send the queue's copies to an
-// application.
+// ownQueue returns the declaration of a relay or a proxy queue at the source. Its dead-letter
+// exchange is the marker exchange, which has no bindings, so that no policy can send the queue's
+// copies to an application.
 func ownQueue(name string, isQuorum bool, expires time.Duration) change {
 	q := &importapi.Queue{Name: name, Type: "classic", Durable: true}
 	arguments := map[string]any{"x-dead-letter-exchange": markName}
@@ -73,16 +75,16 @@ func (s *session) declareRelay(ctx context.Context, c change) error {
 	return s.create(ctx, ownQueue(c.queue.Name, false, 0))
 }
 
-// declareQuorumTwin reports false if the twin must be a classic queue. It uses the API, because
-// over AMQP a failure would close the session's connection.
-func (s *session) declareQuorumTwin(ctx context.Context, name string) (isDeclared bool, err error) {
+// declareQuorumProxyQueue reports false if the proxy queue must be a classic queue. It uses the
+// API, because over AMQP a failure would close the session's connection.
+func (s *session) declareQuorumProxyQueue(ctx context.Context, name string) (isDeclared bool, err error) {
 	s.mu.Lock()
-	isPossible := s.nodes.CanReplicate() && len(s.twins[there]) < quorumTwinsMax && len(s.name)+len(name) <= quorumNameMax
+	isPossible := s.nodes.CanReplicate() && len(s.proxyQueues[there]) < quorumProxyQueuesMax && len(s.name)+len(name) <= quorumNameMax
 	s.mu.Unlock()
-	if !isPossible || s.quorumTwins.Add(1) > quorumDeclarationsMax {
+	if !isPossible || s.quorumProxyQueues.Add(1) > quorumDeclarationsMax {
 		return false, nil
 	}
-	if err = s.create(ctx, ownQueue(name, true, twinExpiry)); statusOf(err) == http.StatusBadRequest {
+	if err = s.create(ctx, ownQueue(name, true, proxyQueueExpiry)); statusOf(err) == http.StatusBadRequest {
 		return false, nil
 	}
 	return err == nil, err
@@ -97,7 +99,7 @@ func (s *session) checkReplicas(source *view) {
 	}
 	var lines []string
 	s.mu.Lock()
-	for _, queues := range []map[string]*queue{s.relays, s.twins[there]} {
+	for _, queues := range []map[string]*queue{s.relays, s.proxyQueues[there]} {
 		for name, q := range queues {
 			q.isUnreplicated = source.queues[name] != nil && !q.isQuorum && len(source.placements[name].Mirrors) == 0
 			switch {

@@ -23,7 +23,7 @@ const clientsEvery = 5 * time.Second
 // publisher may connect only occasionally.
 const desertedAfter = time.Minute
 
-// temporaryRow is the name of the row that represents all twins.
+// temporaryRow is the name of the row that represents all proxy queues.
 const temporaryRow = "*"
 
 // farewellTime is the timeout for a session's last report.
@@ -191,7 +191,7 @@ func (v *vhost) rows() (rows []importapi.Row) {
 		}
 	}
 	for _, exchange := range v.misbound { // a private queue has no row, and -only can name its exchange
-		conflicts[exchange] = twinReason
+		conflicts[exchange] = proxyQueueReason
 	}
 	doubt := v.doubt()
 	v.mu.Unlock()

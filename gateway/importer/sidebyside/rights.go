@@ -12,11 +12,11 @@ import (
 )
 
 // A RabbitMQ delivery shows the exchange to which the message was published, and RabbitMQ routes by
-// that exchange. A message that must reach only one queue therefore shows an inlet, and a worker
-// that retries through that exchange needs permission to publish to it.
+// that exchange. A message that must reach only one queue therefore shows an ingress exchange, and
+// a worker that retries through that exchange needs permission to publish to it.
 
 // shortOfRights returns the source's users who may consume a queue and publish to an exchange that
-// leads to it, but not to the inlet that stands for that exchange.
+// leads to it, but not to the ingress exchange that stands for that exchange.
 func (v *vhost) shortOfRights(ctx context.Context, theirs *view) (users []string, err error) {
 	var permissions []struct{ User, Write, Read string }
 	source := v.sides[there]
@@ -34,8 +34,8 @@ func (v *vhost) shortOfRights(ctx context.Context, theirs *view) (users []string
 		mayWrite, mayRead, lacking := matcher(p.Write), matcher(p.Read), map[string]bool{}
 		for queue, exchanges := range feeds {
 			for _, x := range exchanges {
-				if mayWrite(x) && mayRead(queue) && !mayWrite(inletName(queue, x)) {
-					lacking[regexp.QuoteMeta(inletName(queue, x))], lacking[regexp.QuoteMeta(inletName(queue, ""))] = true, true
+				if mayWrite(x) && mayRead(queue) && !mayWrite(ingressName(queue, x)) {
+					lacking[regexp.QuoteMeta(ingressName(queue, x))], lacking[regexp.QuoteMeta(ingressName(queue, ""))] = true, true
 				}
 			}
 		}

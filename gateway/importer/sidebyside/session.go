@@ -57,14 +57,14 @@ type session struct {
 	warnedOfReplicas time.Time
 
 	// vhost.mu guards these fields.
-	views     [2]*view      // the results of the last complete poll
-	nextLook  chan struct{} // becomes the current poll's channel when the next poll starts
-	twins     [2]map[string]*queue
-	strangers map[string]bool // reply addresses that a poll has shown not to be queues
-	addresses map[string]bool // reply addresses whose bindings were already checked
-	pumping   int
-	consumed  map[string]bool // the source's queues with consumers, according to its API; nil if unknown
-	idleLook  time.Duration   // the longest interval between two counts of a queue, as of the last poll
+	views       [2]*view      // the results of the last complete poll
+	nextLook    chan struct{} // becomes the current poll's channel when the next poll starts
+	proxyQueues [2]map[string]*queue
+	strangers   map[string]bool // reply addresses that a poll has shown not to be queues
+	addresses   map[string]bool // reply addresses whose bindings were already checked
+	pumping     int
+	consumed    map[string]bool // the source's queues with consumers, according to its API; nil if unknown
+	idleLook    time.Duration   // the longest interval between two counts of a queue, as of the last poll
 	// liveConsumers counts the applications' consumers on the source's running nodes, if known.
 	liveConsumers map[string]int64
 }
@@ -86,7 +86,7 @@ func (v *vhost) join(ctx context.Context, isDone func(*session) (bool, error)) e
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(graceTime, abort) })()
 	s := &session{
 		vhost: v, began: time.Now(), ctx: ctx, grace: grace, hurry: make(chan struct{}, 1), nextLook: make(chan struct{}),
-		twins: [2]map[string]*queue{{}, {}}, strangers: map[string]bool{}, consumed: map[string]bool{},
+		proxyQueues: [2]map[string]*queue{{}, {}}, strangers: map[string]bool{}, consumed: map[string]bool{},
 		impersonates: v.Impersonates.Load(),
 		addresses:    map[string]bool{}, gates: [2]gate{{turn: make(chan struct{}, 1)}, {turn: make(chan struct{}, 1)}},
 	}
@@ -317,9 +317,9 @@ func (s *session) look(ctx context.Context, isUrgent bool) (isWhole bool, err er
 		s.steer(counted)
 		return false, nil
 	}
-	s.adoptTwins(views)
+	s.adoptProxyQueues(views)
 	s.checkReplicas(views[there])
-	err = cmp.Or(s.mirror(ctx, views), s.endTwins(ctx, views), s.endRelays(ctx, views[there]))
+	err = cmp.Or(s.mirror(ctx, views), s.endProxyQueues(ctx, views), s.endRelays(ctx, views[there]))
 	s.noteConflicts(views)
 	s.steer(counted)
 	s.mu.Lock()

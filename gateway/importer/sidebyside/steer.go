@@ -74,7 +74,7 @@ func (q *queue) isFetched() bool {
 	return is && q.flow.isOn
 }
 
-// steer starts and stops the pumps of the queues that were just counted, and of the twins.
+// steer starts and stops the pumps of the queues that were just counted, and of the proxy queues.
 func (s *session) steer(counted []*queue) {
 	for _, q := range counted { // a stopping pump must not be the last consumer of an auto-delete queue
 		s.steerHolds(q)
@@ -97,8 +97,8 @@ func (s *session) steer(counted []*queue) {
 			starved++
 		}
 	}
-	for _, twins := range s.twins {
-		for _, q := range twins {
+	for _, proxyQueues := range s.proxyQueues {
+		for _, q := range proxyQueues {
 			if !s.steerPump(q) {
 				starved++
 			}
@@ -152,7 +152,7 @@ func (s *session) steerPump(q *queue) bool {
 // makeSpace stops the pumps that have been idle the longest.
 func (s *session) makeSpace(pumps int) {
 	var old []*carrier
-	for _, queues := range []map[string]*queue{s.queues, s.relays, s.twins[here], s.twins[there]} {
+	for _, queues := range []map[string]*queue{s.queues, s.relays, s.proxyQueues[here], s.proxyQueues[there]} {
 		for _, q := range queues {
 			if p := q.pump; p != nil && !p.keepsConsumer() && time.Since(p.began) > turnTime {
 				old = append(old, p)

@@ -42,7 +42,7 @@ func (t *nodeQueue) request(messages []*pump.Delivery) []byte {
 	in.ForTopic = t.q.isRelay()
 	rand.Read(in.Token)
 	for _, m := range messages {
-		restored := withoutTwin(withoutInlet(m.Message), t.q)
+		restored := withoutProxyQueue(withoutIngress(m.Message), t.q)
 		if (in.ForTopic || in.ForClient) && t.isQuorum {
 			restored = withoutCounters(restored)
 		}
@@ -56,7 +56,7 @@ func (t *nodeQueue) post(ctx context.Context, request []byte) (stored int, err e
 	if err := t.node.ask(ctx, http.MethodPost, t.node.importPath("messages"), request, &answer); err != nil {
 		return 0, err
 	}
-	t.left = answer.Room
+	t.left = answer.FreeSpace
 	return answer.Messages, nil
 }
 
@@ -69,7 +69,7 @@ func (t *nodeQueue) Store(ctx context.Context, messages []*pump.Delivery) (isOpe
 		return true, err
 	}
 	switch t.open = nil; {
-	case isGone(err) && t.q.original != "": // the twin's client has disconnected
+	case isGone(err) && t.q.original != "": // the proxy queue's client has disconnected
 		stored, err = len(messages), nil
 		t.q.dropped.Add(int64(stored))
 	case statusOf(err) == http.StatusBadRequest && len(messages) == 1:
@@ -83,7 +83,7 @@ func (t *nodeQueue) Store(ctx context.Context, messages []*pump.Delivery) (isOpe
 	return false, err
 }
 
-func (t *nodeQueue) Room(ctx context.Context, ask bool) (_ int, err error) {
+func (t *nodeQueue) FreeSpace(ctx context.Context, ask bool) (_ int, err error) {
 	if ask && (t.q.original == "" || t.left != nil) {
 		_, err = t.post(ctx, t.request(nil))
 	}
@@ -103,11 +103,11 @@ type sourceQueue struct {
 
 	out       *amqpclient.Channel // nil until it is needed, and after a failure
 	stopAbort func() bool
-	inlets    map[string]bool // the inlets that were declared on out
+	ingresses map[string]bool // the ingress exchanges that were declared on out
 	isOpen    map[string]bool // cached results of mayStandFor
 }
 
-func (t *sourceQueue) Room(context.Context, bool) (int, error) { return math.MaxInt, nil }
+func (t *sourceQueue) FreeSpace(context.Context, bool) (int, error) { return math.MaxInt, nil }
 
 func (t *sourceQueue) open(ctx context.Context) (err error) {
 	if t.out != nil && t.out.IsBlocked() { // unsent messages can still be requeued
@@ -119,7 +119,7 @@ func (t *sourceQueue) open(ctx context.Context) (err error) {
 	if t.out, err = t.s.publishing.Open(ctx, t.s.name); err != nil {
 		return err
 	}
-	t.stopAbort, t.inlets = context.AfterFunc(ctx, t.out.Abort), map[string]bool{}
+	t.stopAbort, t.ingresses = context.AfterFunc(ctx, t.out.Abort), map[string]bool{}
 	t.isOpen = map[string]bool{}
 	return t.call(&wire.ConfirmSelect{})
 }
@@ -194,7 +194,7 @@ func (t *sourceQueue) publish(ctx context.Context, messages []*pump.Delivery) er
 			break
 		}
 		if a.exchange != "" {
-			if err := t.declareInlet(a.exchange); err != nil {
+			if err := t.declareIngress(a.exchange); err != nil {
 				return err
 			}
 		}
@@ -217,7 +217,7 @@ func (t *sourceQueue) address(ctx context.Context, m importapi.Message) address 
 	if t.q.original == "" {
 		return addressShared(m, t.q.name, t.mayStandFor(ctx, string(m.Exchange)))
 	}
-	m = withoutTwin(m, t.q)
+	m = withoutProxyQueue(m, t.q)
 	t.s.mu.Lock()
 	isTaken := t.s.views[there] == nil || t.s.views[there].classes[string(m.RoutingKey)] != absent
 	t.s.mu.Unlock()
@@ -229,7 +229,7 @@ func (t *sourceQueue) awaitConfirms(messages []*pump.Delivery, sent []amqpclient
 	err := t.out.AwaitConfirms(sent, t.next)
 	for i, m := range messages {
 		switch outcome := sent[i].Outcome; {
-		case outcome == amqpclient.Returned && t.q.original != "": // the twin's client has disconnected
+		case outcome == amqpclient.Returned && t.q.original != "": // the proxy queue's client has disconnected
 			m.IsStored = true
 			t.q.dropped.Add(1)
 		case outcome == amqpclient.Returned:

@@ -225,11 +225,11 @@ func differInNestedTypes(a, b *importapi.Binding) bool {
 	return !first.HasNestedValuesOf(second)
 }
 
-// inexactTwins returns the exchanges to which a private queue has a binding that cannot be mirrored
-// exactly.
-func inexactTwins(views [2]*view) (exchanges []string) {
+// inexactProxyQueues returns the exchanges to which a private queue has a binding that cannot be
+// mirrored exactly.
+func inexactProxyQueues(views [2]*view) (exchanges []string) {
 	for _, v := range views {
-		for _, b := range v.forTwins {
+		for _, b := range v.forProxyQueues {
 			if b.IsInexact && !slices.Contains(exchanges, b.Source) {
 				exchanges = append(exchanges, b.Source)
 			}

@@ -59,7 +59,7 @@ type Difference struct {
 	Object   string
 	Reason   string                  // empty if the difference blocks only the queues that it concerns
 	Concerns func(queue string) bool // may be nil
-	Obstacle string                  // what blocks those queues, unless it is a policy
+	Blocker  string                  // what blocks those queues, unless it is a policy
 	Feeds    []End                   // the destinations to which a policy sends messages
 }
 
@@ -108,12 +108,12 @@ func (v *vhost) oldestReading() time.Time {
 	return oldest
 }
 
-// obstacle returns why a queue must wait, or "".
-func (v *vhost) obstacle(q *queue) string {
-	policy := v.policyObstacle(q.name)
+// blocker returns why a queue must wait, or "".
+func (v *vhost) blocker(q *queue) string {
+	policy := v.policyBlocker(q.name)
 	switch conflict := v.conflicts[v.queueObject(q.name)]; {
-	case v.outageObstacle(q) != "":
-		return v.outageObstacle(q)
+	case v.outageBlocker(q) != "":
+		return v.outageBlocker(q)
 	case conflict != "":
 		return conflict
 	case v.hindered[q.name] != "":
@@ -122,8 +122,8 @@ func (v *vhost) obstacle(q *queue) string {
 		return policy
 	case q.isCutOver:
 		return CutoverProblem
-	case q.forwardingObstacle() != "":
-		return q.forwardingObstacle()
+	case q.forwardingBlocker() != "":
+		return q.forwardingBlocker()
 	case q.lingers() && !q.hasConsumers(): // the queue is about to be deleted, and a client may declare it on either broker
 	case !q.counts[here].exists:
 		return "it does not exist here"
@@ -133,7 +133,7 @@ func (v *vhost) obstacle(q *queue) string {
 	return ""
 }
 
-func (q *queue) forwardingObstacle() string {
+func (q *queue) forwardingBlocker() string {
 	switch from := q.flow.from; {
 	case q.trouble != "":
 		return "its messages are not forwarded: " + q.trouble
@@ -225,10 +225,10 @@ func (s Shovel) Problem() string {
 		"give it a dest-exchange or a dest-queue, or migrate it first", s.Name, s.Vhost)
 }
 
-func (v *vhost) policyObstacle(queue string) string {
+func (v *vhost) policyBlocker(queue string) string {
 	for _, d := range v.compared.Differences {
 		if d.Concerns != nil && d.Concerns(queue) {
-			return cmp.Or(d.Obstacle, "the brokers treat its messages differently; fix the "+d.Object)
+			return cmp.Or(d.Blocker, "the brokers treat its messages differently; fix the "+d.Object)
 		}
 	}
 	if policy := v.fedBy[queue]; policy != "" {
@@ -275,7 +275,7 @@ func messagesAre(n int64) string {
 // judge sets a queue's verdict. A backlog without consumers does not block, because starting a
 // consumer is what moves it.
 func (v *vhost) judge(q *queue) (verdict, reason string) {
-	switch reason, mine, theirs := v.obstacle(q), q.stranded(here), q.stranded(there); {
+	switch reason, mine, theirs := v.blocker(q), q.stranded(here), q.stranded(there); {
 	case reason != "":
 		return importapi.MustWait, reason
 	case q.counts[here].consumers > 0 && q.counts[there].consumers == 0:
@@ -362,7 +362,7 @@ func (v *vhost) streamRows() (rows []importapi.Row) {
 		if cause := v.hindered[row.Name]; cause != "" {
 			row.Withhold(misrouted + cause)
 		}
-		if policy := v.policyObstacle(row.Name); policy != "" {
+		if policy := v.policyBlocker(row.Name); policy != "" {
 			row.Withhold(policy)
 		}
 		if v.mine == nil || !v.mine.hasStream(row.Name) {

@@ -19,12 +19,12 @@ import (
 type class int
 
 const (
-	absent   class = iota
-	shared         // both brokers have the queue under the same name
-	private        // the queue belongs to one client, and gets a twin on the other broker
-	twin           // the queue represents a private queue of the other broker
-	relay          // the queue collects the messages for a bound topic; see relays.go
-	unjoined       // a stream, an MQTT session, the lock, or a queue that was not selected
+	absent     class = iota
+	shared           // both brokers have the queue under the same name
+	private          // the queue belongs to one client, and gets a proxy queue on the other broker
+	proxyQueue       // the queue represents a private queue of the other broker
+	relay            // the queue collects the messages for a bound topic; see relays.go
+	unjoined         // a stream, an MQTT session, the lock, or a queue that was not selected
 )
 
 // item is the checksum that identifies an object in the agreed state.
@@ -91,15 +91,15 @@ type view struct {
 	queues  map[string]*importapi.Queue
 	classes map[string]class
 	objects map[item]object // all objects that both brokers should have
-	// forTwins are the bindings of the private queues, as their twins should have them. ofTwins are
-	// the bindings that the twins on this broker have.
-	forTwins, ofTwins map[item]*importapi.Binding
-	ofRelays          map[item]*importapi.Binding // the bindings that the relays have
-	boundTopics       []importapi.BoundTopic      // nil for the source
-	shovelQueues      []string                    // see importapi.Topology
-	sources           map[string]bool             // the exchanges that have bindings
-	bindings          []importapi.Binding         // as listed, plus those created in this poll
-	policyExpires     bool                        // only the node reports this
+	// forProxyQueues are the bindings of the private queues, as their proxy queues should have them.
+	// ofProxyQueues are the bindings that the proxy queues on this broker have.
+	forProxyQueues, ofProxyQueues map[item]*importapi.Binding
+	ofRelays                      map[item]*importapi.Binding // the bindings that the relays have
+	boundTopics                   []importapi.BoundTopic      // nil for the source
+	shovelQueues                  []string                    // see importapi.Topology
+	sources                       map[string]bool             // the exchanges that have bindings
+	bindings                      []importapi.Binding         // as listed, plus those created in this poll
+	policyExpires                 bool                        // only the node reports this
 
 	nodes      rabbitnodes.Nodes // see listing
 	placements map[string]rabbitnodes.Placement
@@ -109,7 +109,7 @@ func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) 
 	v := &view{
 		began: began, queues: make(map[string]*importapi.Queue, len(t.Queues)), classes: make(map[string]class, len(t.Queues)),
 		objects: make(map[item]object, len(t.Queues)+len(t.Bindings)), sources: map[string]bool{}, bindings: t.Bindings,
-		forTwins: map[item]*importapi.Binding{}, ofTwins: map[item]*importapi.Binding{}, policyExpires: t.PolicyExpires,
+		forProxyQueues: map[item]*importapi.Binding{}, ofProxyQueues: map[item]*importapi.Binding{}, policyExpires: t.PolicyExpires,
 		ofRelays: map[item]*importapi.Binding{}, boundTopics: t.BoundTopics, shovelQueues: t.ShovelQueues,
 	}
 	isTransient := map[string]bool{}
@@ -139,11 +139,11 @@ func newView(t importapi.Topology, began time.Time, isChosen func(string) bool) 
 		case class == shared, v.hasStream(b.Destination) && isChosen(b.Destination):
 			v.put(bindingItem(b), object{binding: b, isDurable: !isTransient[b.Source] && v.queues[b.Destination].Durable})
 		case class == private:
-			for _, copied := range twinBindings(*b) {
-				v.forTwins[bindingItem(&copied)] = &copied
+			for _, copied := range proxyQueueBindings(*b) {
+				v.forProxyQueues[bindingItem(&copied)] = &copied
 			}
-		case class == twin:
-			v.ofTwins[bindingItem(b)] = b
+		case class == proxyQueue:
+			v.ofProxyQueues[bindingItem(b)] = b
 		case class == relay:
 			v.ofRelays[bindingItem(b)] = b
 		}
@@ -189,8 +189,8 @@ func classify(q *importapi.Queue, isChosen func(string) bool) class {
 	switch _, isRelay := topicOfRelay(q.Name); {
 	case isRelay:
 		return relay
-	case strings.HasPrefix(q.Name, twinPrefix):
-		return twin
+	case strings.HasPrefix(q.Name, proxyQueuePrefix):
+		return proxyQueue
 	case IsOwn(q.Name), isOfMQTT(q.Name), q.Type != "classic" && q.Type != "quorum":
 		return unjoined
 	case q.Exclusive, strings.HasPrefix(q.Name, "amq."):

@@ -58,8 +58,9 @@ type Target interface {
 	// Store sets IsStored on each message that the destination confirms. It returns an error if it
 	// stored none. isOpen means that the outcome of the remaining messages is unknown.
 	Store(ctx context.Context, messages []*Delivery) (isOpen bool, err error)
-	// Room estimates how many more messages the queue accepts. If ask is set, it queries the queue.
-	Room(ctx context.Context, ask bool) (int, error)
+	// FreeSpace estimates how many more messages the queue accepts. If ask is set, it queries the
+	// queue.
+	FreeSpace(ctx context.Context, ask bool) (int, error)
 	Close()
 }
 
@@ -167,7 +168,7 @@ func (p *Pump) tag() []byte { return []byte(cmp.Or(p.Tag, ConsumerTag)) }
 // awaitCapacity waits until the target has capacity. It returns nil if the pump is stopped.
 func (p *Pump) awaitCapacity(ask bool) error {
 	for waited := false; ; ask, waited = true, true {
-		capacity, err := p.To.Room(p.ctx, ask)
+		capacity, err := p.To.FreeSpace(p.ctx, ask)
 		switch {
 		case p.ctx.Err() != nil:
 			return nil
@@ -191,7 +192,7 @@ var ErrFull = errors.New("the queue is at its length limit here, or the disk is 
 // which counts towards a RabbitMQ quorum queue's delivery limit. While messages may be at that
 // limit, the pump therefore holds only one (docs/internals/imports.md#quorum-queues).
 func (p *Pump) window() int {
-	capacity, _ := p.To.Room(p.ctx, false) // cannot fail, because it sends no query
+	capacity, _ := p.To.FreeSpace(p.ctx, false) // cannot fail, because it sends no query
 	switch {
 	case p.From.DropsReturned:
 		return min(capacity, 1)

@@ -189,8 +189,8 @@ type queueLimitError struct{ error }
 
 func (e queueLimitError) Unwrap() error { return e.error }
 
-// LacksRoom reports whether an import has failed only because of a full disk or a quota.
-func LacksRoom(err error) bool {
+// LacksSpace reports whether an import has failed only because of a full disk or a quota.
+func LacksSpace(err error) bool {
 	return errtype.Is[*logstore.DiskFullError](err) || errtype.Is[*vhostquota.Error](err) ||
 		errtype.Is[*queue.LimitError](err) || errtype.Is[queueLimitError](err)
 }

@@ -62,7 +62,7 @@ func (im *importing) readGroup(f *api.Fields) (func() error, error) {
 			continue
 		}
 		change := []topic.Change{{Op: topic.Set, Name: setting, Value: wanted[setting]}}
-		// No queue has the empty name, so only the group's queue can be the obstacle.
+		// No queue has the empty name, so only the group's queue can be the blocker.
 		if refusal := im.Groups.CheckSettings(vhost, name, change); refusal != nil && im.Groups.CheckSettings(vhost, "", change) == nil {
 			im.warn("a setting of group %.255q in vhost %.255q was NOT applied: %v", name, vhost, refusal)
 			continue

@@ -178,7 +178,7 @@ func bind(p *httpcall.Parameters) topicAction {
 		if err := c.Router.Bind(c.Ctx, b); err != nil {
 			return nil, err
 		}
-		t, err := c.Topics.MakeLasting(c.Ctx, t) // no application would recreate an operator's binding after a restart
+		t, err := c.Topics.MakePermanent(c.Ctx, t) // no application would recreate an operator's binding after a restart
 		if err != nil {
 			return nil, err
 		}

@@ -56,7 +56,7 @@ func showDisks(p *httpcall.Parameters) action {
 		d.Topics = d.Topics[:count]
 
 		reports := c.Ask(stats.Question{DiskFiles: true})
-		slices.SortFunc(reports, stats.CompareRoom)
+		slices.SortFunc(reports, stats.CompareFreeSpace)
 		for _, r := range reports {
 			n := NodeDisk{Name: r.Name, Running: r.Err == nil, Full: r.Node.Disk.Alarm, Free: r.Node.Disk.Free, Min: r.Node.Disk.Min}
 			if r.DiskFiles != nil {

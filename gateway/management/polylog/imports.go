@@ -124,36 +124,36 @@ func (c *call) importState(t *topic.Topic) importapi.State {
 // importTopic creates a topic, or takes over an unused one, and closes it to other writers. It
 // brings the settings and partitions of a topic that is being imported up to date.
 func (c *call) importTopic() (any, error) {
-	var wish importapi.Topic
-	if err := c.decodeBody(&wish); err != nil {
+	var requested importapi.Topic
+	if err := c.decodeBody(&requested); err != nil {
 		return nil, err
 	}
-	if wish.Source == "" || len(wish.Source) > 1024 || wish.Partitions < 1 || wish.Partitions > topic.PartitionsMax {
-		return nil, api.BadRequest("topic '%.255s' needs a source and 1 to %d partitions", wish.Name, topic.PartitionsMax)
+	if requested.Source == "" || len(requested.Source) > 1024 || requested.Partitions < 1 || requested.Partitions > topic.PartitionsMax {
+		return nil, api.BadRequest("topic '%.255s' needs a source and 1 to %d partitions", requested.Name, topic.PartitionsMax)
 	}
-	spec := topic.Spec{Namespace: c.Vhost, Name: wish.Name, Partitions: wish.Partitions, AckPolicy: topic.Retain, Durable: true}
+	spec := topic.Spec{Namespace: c.Vhost, Name: requested.Name, Partitions: requested.Partitions, AckPolicy: topic.Retain, Durable: true}
 	var warnings []string
-	for _, name := range slices.Sorted(maps.Keys(wish.Settings)) {
-		if value := wish.Settings[name]; name == topic.ConfigAckPolicy && value != topic.Retain.String() {
-			warnings = append(warnings, fmt.Sprintf("a setting of topic '%s' is left out: set %s when the import is finished", wish.Name, name))
+	for _, name := range slices.Sorted(maps.Keys(requested.Settings)) {
+		if value := requested.Settings[name]; name == topic.ConfigAckPolicy && value != topic.Retain.String() {
+			warnings = append(warnings, fmt.Sprintf("a setting of topic '%s' is left out: set %s when the import is finished", requested.Name, name))
 		} else if err := c.setImported(&spec, name, value); err != nil {
-			warnings = append(warnings, fmt.Sprintf("a setting of topic '%s' is left out: %v", wish.Name, err))
+			warnings = append(warnings, fmt.Sprintf("a setting of topic '%s' is left out: %v", requested.Name, err))
 		}
 	}
 	dryRun := c.Parameters.IsDryRun()
-	t, err := c.findImported(wish.Name)
+	t, err := c.findImported(requested.Name)
 	if httpcall.IsAny(err, new(*topic.UnknownError)) {
 		err = cmp.Or(topic.CheckAMQPName(spec.Name), c.Principal.AllowCreate(c.Topics, &spec))
 		if err != nil || dryRun {
-			none := make([]int64, wish.Partitions)
-			return importapi.State{Abilities: importAbilities, Name: wish.Name, Starts: none, Ends: none, Warnings: warnings}, err
+			none := make([]int64, requested.Partitions)
+			return importapi.State{Abilities: importAbilities, Name: requested.Name, Starts: none, Ends: none, Warnings: warnings}, err
 		}
 		t, err = c.Topics.Create(c.Ctx, spec)
 	}
 	if err == nil {
-		resets, reported := onlyHere(t, &wish)
+		resets, reported := onlyHere(t, &requested)
 		warnings = append(warnings, reported...)
-		t, err = c.adjustImported(t, &spec, &wish, resets, dryRun)
+		t, err = c.adjustImported(t, &spec, &requested, resets, dryRun)
 	}
 	if err != nil {
 		return nil, err
@@ -187,17 +187,17 @@ func (c *call) lastWritten(sh logstore.Shard, start, end int64) int64 {
 
 // onlyHere lists the settings that an unfinished topic has but its source lacks. It resets only
 // those that the import requests, because the operator may have set the others here.
-func onlyHere(t *topic.Topic, wish *importapi.Topic) (resets []topic.Change, warnings []string) {
+func onlyHere(t *topic.Topic, requested *importapi.Topic) (resets []topic.Change, warnings []string) {
 	if !t.Importing {
 		return nil, nil
 	}
 	own := t.OwnConfig()
 	for _, name := range slices.Sorted(maps.Keys(own)) {
-		if _, atSource := wish.Settings[name]; atSource {
+		if _, atSource := requested.Settings[name]; atSource {
 			continue
 		}
 		fate := "it stays until `polylog topic set` resets it"
-		if slices.Contains(wish.Reset, name) {
+		if slices.Contains(requested.Reset, name) {
 			fate, resets = "the import resets it", append(resets, topic.Change{Op: topic.Reset, Name: name})
 		}
 		warnings = append(warnings, fmt.Sprintf("topic '%s' has %s=%s here, and not at the source: %s", t.Name, name, own[name], fate))
@@ -215,8 +215,8 @@ func (c *call) setImported(spec *topic.Spec, name, value string) error {
 
 // adjustImported updates an existing topic to match the spec. It does not change a topic whose
 // import has finished.
-func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, wish *importapi.Topic, changes []topic.Change, dryRun bool) (_ *topic.Topic, err error) {
-	if err := c.Topics.CheckImport(t, wish.Source); err != nil {
+func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, requested *importapi.Topic, changes []topic.Change, dryRun bool) (_ *topic.Topic, err error) {
+	if err := c.Topics.CheckImport(t, requested.Source); err != nil {
 		return nil, err
 	}
 	isNew := c.Topics.ImportSource(t) == ""
@@ -234,11 +234,11 @@ func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, wish *importapi.
 	if err := cmp.Or(c.Principal.Allow(access.AlterConfigs, access.Topic(t)), c.Principal.AllowChanges(c.Topics, t, changes)); err != nil || dryRun {
 		return t, err
 	}
-	if err = publish.BeginImport(c.Ctx, c.Topics, t, wish.Source); err == nil && isNew {
+	if err = publish.BeginImport(c.Ctx, c.Topics, t, requested.Source); err == nil && isNew {
 		c.LogChange("began to import the topic", t.Name)
 	}
 	if err == nil {
-		err = c.noteSources(t, wish, spec.Config)
+		err = c.noteSources(t, requested, spec.Config)
 	}
 	if err == nil && len(changes) > 0 {
 		err = c.Topics.Alter(c.Ctx, t, changes)
@@ -254,11 +254,11 @@ func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, wish *importapi.
 
 // finishImport opens a topic to all writers.
 func (c *call) finishImport() (any, error) {
-	var wish importapi.Finish
-	if err := c.decodeBody(&wish); err != nil {
+	var requested importapi.Finish
+	if err := c.decodeBody(&requested); err != nil {
 		return nil, err
 	}
-	t, err := c.findImported(wish.Name)
+	t, err := c.findImported(requested.Name)
 	if err == nil {
 		err = c.Principal.Allow(access.Alter, access.Topic(t))
 	}
@@ -271,13 +271,13 @@ func (c *call) finishImport() (any, error) {
 		return nil, api.BadRequest("topic '%s' is not being imported", t.Name)
 	case state.Finished:
 		return state, nil
-	case wish.Ends != nil && !slices.Equal(wish.Ends, state.Ends):
+	case requested.Ends != nil && !slices.Equal(requested.Ends, state.Ends):
 		return nil, fmt.Errorf("%w: topic '%s' ends at other offsets", logstore.ErrConflict, t.Name)
 	}
 	for i, end := range state.Ends {
 		// Without Ends, the operator is abandoning the import and keeps the topic as it is.
 		_, err := publish.OpenImport(c.Ctx, c.Store, t, i, end)
-		if err != nil && (wish.Ends != nil || !httpcall.IsAny(err, new(*topic.ImportError))) {
+		if err != nil && (requested.Ends != nil || !httpcall.IsAny(err, new(*topic.ImportError))) {
 			return nil, err
 		}
 	}

@@ -209,11 +209,11 @@ func (c *call) listBackGroups() (any, error) {
 }
 
 func (c *call) reopenImport() (any, error) {
-	var wish importapi.Reopen
-	if err := c.decodeBody(&wish); err != nil {
+	var requested importapi.Reopen
+	if err := c.decodeBody(&requested); err != nil {
 		return nil, err
 	}
-	t, err := c.findFromKafka(wish.Name, access.Alter)
+	t, err := c.findFromKafka(requested.Name, access.Alter)
 	if err != nil {
 		return nil, err
 	}

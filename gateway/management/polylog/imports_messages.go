@@ -100,7 +100,7 @@ func (c *call) importMessages() (any, error) {
 	}
 	if err == nil && in.Taken {
 		answer.Oversized = slices.ContainsFunc(messages, func(m message.Published) bool { return len(m.Body) > c.MessageMax })
-		answer.Room, err = c.capacityForImport(t)
+		answer.FreeSpace, err = c.capacityForImport(t)
 	}
 	return answer, err
 }
@@ -123,7 +123,7 @@ func (c *call) capacityForImport(t *topic.Topic) (*int64, error) {
 	if c.Store.Stats().DiskFull {
 		return new(int64), nil
 	}
-	capacity, isLimited, err := c.Queues.RoomForImport(c.Ctx, t)
+	capacity, isLimited, err := c.Queues.CapacityForImport(c.Ctx, t)
 	if !isLimited {
 		return nil, err
 	}

@@ -49,7 +49,7 @@ func (c *call) remoteOf(t *topic.Topic) (*Remote, error) {
 func (c *call) whyNotDirect(t *topic.Topic) string {
 	switch {
 	case !t.WritesDirect():
-		return t.DirectObstacle()
+		return t.DirectBlocker()
 	case c.Stats.Tier == nil:
 		return noBucket
 	case c.Stats.Tier.Owner.Status().NotOwner:

@@ -94,7 +94,7 @@ func (c *call) describeTopic(t *topic.Topic, queueStats *queue.Census, s Topic, 
 	r := c.QueueReading(t, queueStats.Of(t))
 	return stats.WithOutRates(object{
 		"type": d.Type, "policy": queue.AppliedTo(t).Policy, "importing": t.Importing,
-		"bytes": size, "in_rate": stats.RoundRate(r.Rate(stats.FigureAppended)), "durable": t.Durable, "auto_delete": t.AutoDelete,
+		"bytes": size, "in_rate": stats.RoundRate(r.Rate(stats.StatAppended)), "durable": t.Durable, "auto_delete": t.AutoDelete,
 		"vhost": t.Namespace, "name": s.Name, "kind": s.Kind, "partitions": s.Partitions, "ack_policy": s.AckPolicy,
 		"ack_policy_automatic": s.Automatic, "records": s.Records, "settings": s.Settings,
 		"ready": d.Ready, "unacknowledged": queueStats.Of(t).Unacknowledged, "delayed": d.Delayed, "consumers": d.Consumers,

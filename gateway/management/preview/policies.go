@@ -89,11 +89,11 @@ func Policies(c *api.Call, vhost string, put, deleted []policy.Policy) (effects 
 		locate(effects[found:], t, viewer)
 	}
 	for _, t := range slices.SortedFunc(maps.Keys(arriving), func(a, b *topic.Topic) int { return strings.Compare(a.Name, b.Name) }) {
-		room, err := c.Forecast().Room(t, next)
+		freeSpace, err := c.Forecast().FreeSpace(t, next)
 		if err != nil {
 			return nil, err
 		}
-		if n := arriving[t] - room; n > 0 {
+		if n := arriving[t] - freeSpace; n > 0 {
 			text := fmt.Sprintf("has a length limit, so the dead letters may cost it up to %s", api.Counted(n, "message"))
 			effects = append(effects, api.Effect{Kind: "overflow", Messages: n, Text: text})
 			locate(effects[len(effects)-1:], t, viewer)

@@ -59,7 +59,7 @@ func TestDefinitionsAreCheckedImportedAndExported(t *testing.T) {
 // ended is the sink of a session without subscriptions.
 type ended chan error
 
-func (ended) HasRoom() bool              { return false }
+func (ended) HasCapacity() bool          { return false }
 func (ended) Send(session.Delivery) bool { return false }
 func (ended) Release(uint16)             {}
 

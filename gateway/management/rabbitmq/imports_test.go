@@ -158,10 +158,10 @@ func TestImportsWaitForMemoryAndAreEvictedWhenTheyStall(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	memory := f.Store.Memory()
-	until := func(what string, holds func(budget.Figures) bool) {
-		for late := time.Now().Add(time.Minute); !holds(memory.Figures()); time.Sleep(time.Millisecond) {
+	until := func(what string, holds func(budget.Stats) bool) {
+		for late := time.Now().Add(time.Minute); !holds(memory.Stats()); time.Sleep(time.Millisecond) {
 			if time.Now().After(late) {
-				t.Fatalf("no %s: %+v", what, memory.Figures())
+				t.Fatalf("no %s: %+v", what, memory.Stats())
 			}
 		}
 	}
@@ -173,18 +173,18 @@ func TestImportsWaitForMemoryAndAreEvictedWhenTheyStall(t *testing.T) {
 	defer stalled.Close()
 	fmt.Fprintf(stalled, "POST /api/polylog/imports/%%2F/records HTTP/1.1\r\nHost: h\r\nAuthorization: Basic %s\r\nContent-Length: %d\r\n\r\n[",
 		base64.StdEncoding.EncodeToString([]byte("guest:guest")), 20<<20)
-	until("reservation", func(m budget.Figures) bool { return m.Used[budget.Incoming] == 60<<20 })
+	until("reservation", func(m budget.Stats) bool { return m.Used[budget.Incoming] == 60<<20 })
 
 	var waiting sync.WaitGroup
 	defer waiting.Wait()
 	waiting.Go(func() { f.want(200, imports+"offsets", "["+strings.Repeat(" ", 2*budget.Small)+"]") })
-	until("wait", func(m budget.Figures) bool { return m.Waiting == 1 })
-	until("eviction", func(m budget.Figures) bool {
+	until("wait", func(m budget.Stats) bool { return m.Waiting == 1 })
+	until("eviction", func(m budget.Stats) bool {
 		memory.Sweep(time.Second, time.Second)
 		return m.Evictions > 0
 	})
 	waiting.Wait()
-	until("release", func(m budget.Figures) bool { return m.Used[budget.Incoming] == 0 })
+	until("release", func(m budget.Stats) bool { return m.Used[budget.Incoming] == 0 })
 
 	// A small request can decompress to much.
 	b := record.NewBuilder()
@@ -196,7 +196,7 @@ func TestImportsWaitForMemoryAndAreEvictedWhenTheyStall(t *testing.T) {
 	waiting.Go(func() {
 		f.want(204, imports+"records", fmt.Sprintf(`[{"topic":"t","to":1,"bytes":%d}]`+"\n%s", len(raw), raw))
 	})
-	until("wait for decompression", func(m budget.Figures) bool { return m.Waiting == 1 })
+	until("wait for decompression", func(m budget.Stats) bool { return m.Waiting == 1 })
 	other.Set(0)
 	waiting.Wait()
 	f.want(200, "GET polylog/imports/%2F", ``, `"ends":[1],"records":1`)

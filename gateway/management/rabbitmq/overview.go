@@ -74,7 +74,7 @@ func (c *call) overview() (any, error) {
 		own["login_certificates"] = backends.TakesCertificates()
 	}
 	own["counted_since_ms"] = stats.LatestStart(reports)
-	own["fullest_node"] = slices.MinFunc(reports, stats.CompareRoom).Name
+	own["fullest_node"] = slices.MinFunc(reports, stats.CompareFreeSpace).Name
 	own["time"] = c.Now().UnixMilli() // the web UI compares this with the browser's clock
 	var tolerance *stats.Tolerance
 	if c.Stats.Cluster.Tolerates != nil {
@@ -158,7 +158,7 @@ func (s nodeSums) describeProtocols() object {
 func sumHistories(reports []stats.Report) object {
 	o := object{"step_ms": stats.SampleStep.Milliseconds(), "until": reports[0].Until.UnixMilli()}
 	sums := map[string][]float64{}
-	fullest := slices.Clone(slices.MinFunc(reports, stats.CompareRoom).History["disk_used"]) // clone the history, because the summing modifies it
+	fullest := slices.Clone(slices.MinFunc(reports, stats.CompareFreeSpace).History["disk_used"]) // clone the history, because the summing modifies it
 	for i, r := range reports {
 		for name, series := range r.History {
 			if name == "backlog" && i > 0 {

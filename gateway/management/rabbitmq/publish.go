@@ -88,7 +88,7 @@ func (c *call) publish() (any, error) {
 	if len(to.Queues) == 0 {
 		c.Topics.End(topic.EndUnroutable, topic.Told, 1)
 	}
-	g := publish.Gathering{Log: c.Store, Gate: c.Router.Gate(), Quota: c.Router.Quota(c.Vhost), Direct: true}
+	g := publish.WriteBatch{Log: c.Store, Gate: c.Router.Gate(), Quota: c.Router.Quota(c.Vhost), Direct: true}
 	if err := g.AddCaptured(to.Queues, to.Captures, &to.Message, c.Now().UnixMilli()); err != nil {
 		return nil, err
 	}

@@ -84,7 +84,7 @@ type Node struct {
 	FilesUsed, FilesMax   int64
 	MemoryUsed, MemoryMax int64
 	MemoryAlarm, Draining bool
-	Disk                  logstore.Room
+	Disk                  logstore.FreeSpace
 	Listeners             []Listener
 	Leads                 bool
 	DiskUsed              int64            // bytes used by the log

@@ -107,7 +107,7 @@ func (c *Reader) ExchangeStats(p Place) object {
 func (c *Reader) QueueReading(t *topic.Topic, d queue.Depth) reading {
 	r := c.Stats.samples.queues.read(t.ID, queueStatistics(nil, t, d), c.Now())
 	for _, other := range c.elsewhere[Place{t.Namespace, t.Name}] {
-		r.add(other, FigureCounts)
+		r.add(other, StatCounts)
 	}
 	return r
 }
@@ -133,7 +133,7 @@ func (c *Reader) VhostReading(vhost string) reading {
 		r.add(*sampled.stats[vhost], 0)
 	}
 	for _, other := range c.elsewhere[Place{Vhost: vhost}] {
-		r.add(other, FigureCounts)
+		r.add(other, StatCounts)
 	}
 	return *r
 }
@@ -145,11 +145,11 @@ var EventNames = [topic.Events]string{
 
 // QueueStats returns the message_stats of a queue.
 func QueueStats(r reading) object {
-	o := WithRate(object{}, "publish", r.value(FigureAppended)+r.value(statUnstored), r.Rate(FigureAppended)+r.Rate(statUnstored))
+	o := WithRate(object{}, "publish", r.value(StatAppended)+r.value(statUnstored), r.Rate(StatAppended)+r.Rate(statUnstored))
 	var out int64
 	var outRate float64
 	for e, name := range EventNames {
-		i := FigureCounts + e
+		i := StatCounts + e
 		WithRate(o, name, r.value(i), r.Rate(i))
 		if topic.Event(e) <= topic.GotNoAck {
 			out, outRate = out+r.value(i), outRate+r.Rate(i)
@@ -160,5 +160,5 @@ func QueueStats(r reading) object {
 
 // AppendRate returns the records per second that were appended to a topic, as of the last sample.
 func (st *Stats) AppendRate(t *topic.Topic) float64 {
-	return entry(st.samples.queues.rates(t.ID), FigureAppended)
+	return entry(st.samples.queues.rates(t.ID), StatAppended)
 }

@@ -43,8 +43,9 @@ func (f *DiskFiles) Use(free, topics int64) *DiskUse {
 	}
 }
 
-// CompareRoom orders nodes by how soon their disks block publishers. Unresponsive ones come last.
-func CompareRoom(a, b Report) int {
+// CompareFreeSpace orders nodes by how soon their disks block publishers. Unresponsive ones come
+// last.
+func CompareFreeSpace(a, b Report) int {
 	rank := func(r Report) int {
 		switch {
 		case r.Err != nil:

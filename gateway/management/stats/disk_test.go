@@ -24,11 +24,11 @@ func TestTheFullestDiskIsNearestToItsAlarm(t *testing.T) {
 	t.Parallel()
 	reports := []Report{
 		{Name: "silent", Err: ErrNotRunning},
-		{Name: "small", Node: Node{Disk: logstore.Room{Free: 100, Min: 10}}},
-		{Name: "near", Node: Node{Disk: logstore.Room{Free: 500, Min: 495}}},
-		{Name: "alarmed", Node: Node{Disk: logstore.Room{Free: 510, Min: 500, Alarm: true}}},
+		{Name: "small", Node: Node{Disk: logstore.FreeSpace{Free: 100, Min: 10}}},
+		{Name: "near", Node: Node{Disk: logstore.FreeSpace{Free: 500, Min: 495}}},
+		{Name: "alarmed", Node: Node{Disk: logstore.FreeSpace{Free: 510, Min: 500, Alarm: true}}},
 	}
-	slices.SortFunc(reports, CompareRoom)
+	slices.SortFunc(reports, CompareFreeSpace)
 	for i, want := range []string{"alarmed", "near", "small", "silent"} {
 		if reports[i].Name != want {
 			t.Errorf("%s is in the place of %s", reports[i].Name, want)

@@ -9,10 +9,10 @@ type outRates struct {
 }
 
 func outRatesOf(rates []float64) outRates {
-	o := outRates{kafka: entry(rates, FigureCounts+int(topic.Fetched)), mqtt: entry(rates, statSentByMQTT)}
+	o := outRates{kafka: entry(rates, StatCounts+int(topic.Fetched)), mqtt: entry(rates, statSentByMQTT)}
 	o.share = entry(rates, statTakenByShare)
 	for _, e := range []topic.Event{topic.Delivered, topic.DeliveredNoAck, topic.Got, topic.GotNoAck} {
-		o.amqp += entry(rates, FigureCounts+int(e))
+		o.amqp += entry(rates, StatCounts+int(e))
 	}
 	return o
 }

@@ -34,7 +34,7 @@ type queuePoint struct {
 
 func pointOf(t *topic.Topic, d queue.Depth, rates []float64) queuePoint {
 	out := outRatesOf(rates).of(t)
-	return queuePoint{t.ID, d.Messages(), d.Ready, d.Unacknowledged, float32(entry(rates, FigureAppended)), float32(out)}
+	return queuePoint{t.ID, d.Messages(), d.Ready, d.Unacknowledged, float32(entry(rates, StatAppended)), float32(out)}
 }
 
 // weight returns the number of messages that the queue has held or moved within a step.

@@ -32,13 +32,13 @@ const (
 // on all nodes. They are followed by a node's own topic.Counts, and by the topic's OtherCounts and
 // UnstoredReplies.
 const (
-	FigureAppended = iota
+	StatAppended = iota
 	statMessages
 	statReady
 	statUnacknowledged
-	FigureCounts
+	StatCounts
 
-	statSentByMQTT   = FigureCounts + int(topic.Events)
+	statSentByMQTT   = StatCounts + int(topic.Events)
 	statTakenByShare = statSentByMQTT + 1
 	statUnstored     = statTakenByShare + 1
 )

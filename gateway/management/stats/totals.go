@@ -16,7 +16,7 @@ type tally struct {
 	Queues, Consumers               int64
 	messages, ready, unacknowledged int64
 	Backlog                         int64 // excludes the messages that streams and Kafka topics retain
-	rates                           [FigureCounts]float64
+	rates                           [StatCounts]float64
 }
 
 func TallyOf(t *topic.Topic, d queue.Depth, rates []float64) tally {

@@ -143,9 +143,9 @@ type Stored struct {
 	Messages int `json:"messages"`
 	// Expires is how many more milliseconds the queue may stay unused, or 0 if it never expires.
 	Expires int64 `json:"expires_ms,omitempty"`
-	// Room is how many more messages the queue accepts. It is absent if the queue has no limit that
-	// rejects messages.
-	Room *int64 `json:"room,omitempty"`
+	// FreeSpace is how many more messages the queue accepts. It is absent if the queue has no limit
+	// that rejects messages.
+	FreeSpace *int64 `json:"room,omitempty"`
 	// Oversized says that a message was stored although it is larger than amqp.message_max.
 	Oversized bool `json:"oversized,omitempty"`
 }

@@ -1,6 +1,6 @@
 package importapi
 
-// KafkaAccess describes how Kafka clients can reach a vhost. The zero value means no obstacle.
+// KafkaAccess describes how Kafka clients can reach a vhost. The zero value means no blocker.
 type KafkaAccess struct {
 	// ClosesWithUsers means that storing a user or grant would end anonymous access.
 	ClosesWithUsers bool `json:"closes_with_users,omitempty"`

@@ -160,7 +160,7 @@ func (r *Row) Withhold(reason string) {
 	}
 }
 
-// BlockMigration is like Withhold, for an obstacle that does not affect a rollback.
+// BlockMigration is like Withhold, for a blocker that does not affect a rollback.
 func (r *Row) BlockMigration(reason string) {
 	if back := r.ForRollback(); r.IsClear() {
 		r.RollbackVerdict, r.RollbackReason = back.Verdict, back.Reason
@@ -168,7 +168,7 @@ func (r *Row) BlockMigration(reason string) {
 	}
 }
 
-// BlockRollback is like Withhold, for an obstacle that affects only a rollback.
+// BlockRollback is like Withhold, for a blocker that affects only a rollback.
 func (r *Row) BlockRollback(reason string) {
 	if r.ForRollback().IsClear() {
 		r.RollbackVerdict, r.RollbackReason = MustWait, reason

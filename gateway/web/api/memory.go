@@ -91,7 +91,7 @@ func (c *Call) HoldMore(n int) error {
 	}
 	most := decodedMax
 	if memory := c.Store.Memory(); c.route.Tag == access.TagAdministrator && memory != nil {
-		most = max(most, int(memory.Figures().Limit/2))
+		most = max(most, int(memory.Stats().Limit/2))
 	}
 	if b.decoded += n; b.decoded > most {
 		return httpcall.Refuse(http.StatusRequestEntityTooLarge,

@@ -145,8 +145,8 @@ func (st *State) Apply(ops []Op, out *Outcome) {
 			sh := st.Shards.Own(o.Shard)
 			out.Bases = append(out.Bases, sh.Next)
 			sh.Digest = chainDigest(sh.Digest, sh.Next, o.Batch)
-			if o.Batch.IsStub() {
-				st.markStub(o.Shard, sh.Next, o.Batch)
+			if o.Batch.IsRemoteRef() {
+				st.markRemoteRef(o.Shard, sh.Next, o.Batch)
 			}
 			sh.Next += int64(o.Batch.LastOffsetDelta()) + 1
 		case OpDelete:

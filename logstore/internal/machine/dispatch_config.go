@@ -5,31 +5,32 @@ import (
 	"encoding/binary"
 )
 
-// These are the key prefixes for dispatch (deal.go). Writing such a key does not itself trigger
+// These are the key prefixes for dispatch (assign.go). Writing such a key does not itself trigger
 // dispatch. Each prefix is followed by the shard's number, encoded as in ShardValue.
 const (
-	dealPrefix = "deal/"
+	dispatchPrefix = "deal/"
 
-	DeskPrefix    = "deal/d/" // a Desk
-	TurnPrefix    = "deal/t/" // the name of the registration that was served last
-	SeatPrefix    = "deal/s/" // per consumer: total offsets assigned
-	RequestPrefix = "deal/r/" // per consumer: credit limit and dealt claim template
+	DispatchConfigPrefix = "deal/d/" // a DispatchConfig
+	TurnPrefix           = "deal/t/" // the name of the registration that was served last
+	RegistrationPrefix   = "deal/s/" // per consumer: total offsets assigned
+	RequestPrefix        = "deal/r/" // per consumer: credit limit and assigned claim template
 )
 
-// DealKey builds a dispatch key from a prefix, a shard and an optional consumer name.
-func DealKey(prefix string, sh Shard, name string) string {
+// DispatchKey builds a dispatch key from a prefix, a shard and an optional consumer name.
+func DispatchKey(prefix string, sh Shard, name string) string {
 	var capacity [96]byte
 	return string(append(binary.BigEndian.AppendUint64(append(capacity[:0], prefix...), uint64(sh)), name...))
 }
 
-// Desk configures dispatch by the log for one shard. It corresponds to the checkout state of a
-// RabbitMQ quorum queue: it names the cursor to advance and the shard that records the assignments.
-type Desk struct {
+// DispatchConfig configures dispatch by the log for one shard. It corresponds to the checkout state
+// of a RabbitMQ quorum queue: it names the cursor to advance and the shard that records the
+// assignments.
+type DispatchConfig struct {
 	// Cursor is the key that holds the next offset to dispatch. Its value is the byte 1, followed
 	// by a big-endian int64. A missing key means offset 0.
 	Cursor     string
 	Receipts   Shard  // receives a record for each dispatched offset range
-	ReceiptKey []byte // record key of the dealt claims
+	ReceiptKey []byte // record key of the assigned claims
 	// While lists KeyIs or KeyAbsent conditions that must hold for dispatch to occur.
 	While []Condition
 	// Unless lists key prefixes. Dispatch is suspended while any key has one of them.
@@ -40,11 +41,11 @@ const (
 	// dispatchConfigVersion and requestVersion are the first byte of an encoded dispatch config and
 	// request.
 	dispatchConfigVersion, requestVersion = 1, 1
-	// A Desk that exceeds these limits never dispatches, which bounds a transaction's work.
+	// A DispatchConfig that exceeds these limits never dispatches, which bounds a transaction's work.
 	dispatchConfigBytesMax, guardsMax = 32 << 10, 16
 )
 
-// A guard is the encoded form of one element of Desk.While or Desk.Unless.
+// A guard is the encoded form of one element of DispatchConfig.While or DispatchConfig.Unless.
 const (
 	guardKeyIs     = byte(CondKeyIs)
 	guardKeyAbsent = byte(CondKeyAbsent)
@@ -55,7 +56,7 @@ func appendField[T string | []byte](b []byte, field T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(field))), field...)
 }
 
-func DeskValue(d *Desk) []byte {
+func DispatchConfigValue(d *DispatchConfig) []byte {
 	b := binary.BigEndian.AppendUint64([]byte{dispatchConfigVersion}, uint64(d.Receipts))
 	b = appendField(appendField(b, d.Cursor), d.ReceiptKey)
 	for i := range d.While {
@@ -68,9 +69,10 @@ func DeskValue(d *Desk) []byte {
 	return b
 }
 
-func (d *Desk) Size() int { return len(DeskValue(d)) }
+func (d *DispatchConfig) Size() int { return len(DispatchConfigValue(d)) }
 
-// MarkVersion is the first byte of a marker stored under a Desk's key. A marker disables dispatch.
+// MarkVersion is the first byte of a marker stored under a DispatchConfig's key. A marker disables
+// dispatch.
 const MarkVersion = "\x00"
 
 func cutFields(b []byte) (fields [2][]byte, rest []byte, ok bool) {
@@ -84,10 +86,11 @@ func cutFields(b []byte) (fields [2][]byte, rest []byte, ok bool) {
 	return fields, b, true
 }
 
-// OpenDesk decodes a shard's Desk, except for While and Unless, and reports whether those
-// conditions allow dispatch. isOpen is false for a missing or malformed Desk.
-func (st *State) OpenDesk(sh Shard) (d Desk, isOpen bool) {
-	value, _ := st.KV.Get(DealKey(DeskPrefix, sh, ""))
+// OpenDispatchConfig decodes a shard's DispatchConfig, except for While and Unless, and reports
+// whether those conditions allow dispatch. isOpen is false for a missing or malformed
+// DispatchConfig.
+func (st *State) OpenDispatchConfig(sh Shard) (d DispatchConfig, isOpen bool) {
+	value, _ := st.KV.Get(DispatchKey(DispatchConfigPrefix, sh, ""))
 	d, isOpen = st.checkDispatchConfig(value, func(string) {})
 	return d, isOpen && st.hasShards(sh, d.Receipts)
 }
@@ -96,8 +99,9 @@ func (st *State) hasShards(a, b Shard) bool {
 	return st.Shards.Get(a) != nil && st.Shards.Get(b) != nil
 }
 
-// checkDispatchConfig decodes a Desk and evaluates its guards. It passes their keys to noteGuard.
-func (st *State) checkDispatchConfig(b []byte, noteGuard func(key string)) (d Desk, isOpen bool) {
+// checkDispatchConfig decodes a DispatchConfig and evaluates its guards. It passes their keys to
+// noteGuard.
+func (st *State) checkDispatchConfig(b []byte, noteGuard func(key string)) (d DispatchConfig, isOpen bool) {
 	if len(b) < 9 || len(b) > dispatchConfigBytesMax || b[0] != dispatchConfigVersion {
 		return d, false
 	}

@@ -2,9 +2,10 @@ package machine
 
 import "strings"
 
-// Checking a dispatch config's guards takes a lookup for each, which is half of the cost of dealing
-// a message. The state therefore remembers the dispatch configs that it has found open, until a key
-// changes that could be a guard's. The cache changes no result, so it is not part of the format.
+// Checking a dispatch config's guards takes a lookup for each, which is half of the cost of
+// dispatch on append a message. The state therefore remembers the dispatch configs that it has
+// found open, until a key changes that could be a guard's. The cache changes no result, so it is
+// not part of the format.
 
 // keyGroups counts the changes of keys, grouped by the first two bytes of the key. The keys that
 // change with every message begin differently from the keys of guards.
@@ -25,7 +26,7 @@ func groupOf(key string) (group uint16, ok bool) {
 func (g *keyGroups) note(key string) {
 	if group, ok := groupOf(key); ok && g != nil {
 		g[group]++
-		if strings.HasPrefix(key, DeskPrefix) {
+		if strings.HasPrefix(key, DispatchConfigPrefix) {
 			g[dispatchConfigGroup]++
 		}
 	}
@@ -41,21 +42,21 @@ func (g *keyGroups) sum(groups []uint16) (changes uint64) {
 // cachedDispatchConfig is a dispatch config whose guards held when the groups of their keys had
 // this many changes.
 type cachedDispatchConfig struct {
-	Desk
+	DispatchConfig
 	groups  []uint16
 	changes uint64
 
 	turnKey, registrationPrefix, requestPrefix string
 }
 
-// openDispatchConfigCached is like OpenDesk, but changes the cache, so it must not run beside
-// readers.
+// openDispatchConfigCached is like OpenDispatchConfig, but changes the cache, so it must not run
+// beside readers.
 func (st *State) openDispatchConfigCached(sh Shard) (*cachedDispatchConfig, bool) {
 	if c := st.dispatchConfigs[sh]; c != nil && c.changes == st.KV.changes.sum(c.groups) {
 		return c, st.hasShards(sh, c.Receipts)
 	}
 	delete(st.dispatchConfigs, sh)
-	value, _ := st.KV.Get(DealKey(DeskPrefix, sh, ""))
+	value, _ := st.KV.Get(DispatchKey(DispatchConfigPrefix, sh, ""))
 	groups, isCacheable := []uint16{dispatchConfigGroup}, true
 	d, isOpen := st.checkDispatchConfig(value, func(key string) {
 		group, ok := groupOf(key)
@@ -65,8 +66,8 @@ func (st *State) openDispatchConfigCached(sh Shard) (*cachedDispatchConfig, bool
 		return nil, false
 	}
 	c := &cachedDispatchConfig{
-		Desk: d, groups: groups,
-		turnKey: DealKey(TurnPrefix, sh, ""), registrationPrefix: DealKey(SeatPrefix, sh, ""), requestPrefix: DealKey(RequestPrefix, sh, ""),
+		DispatchConfig: d, groups: groups,
+		turnKey: DispatchKey(TurnPrefix, sh, ""), registrationPrefix: DispatchKey(RegistrationPrefix, sh, ""), requestPrefix: DispatchKey(RequestPrefix, sh, ""),
 	}
 	if isCacheable {
 		if st.dispatchConfigs == nil {

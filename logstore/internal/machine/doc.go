@@ -16,6 +16,6 @@
 //	state.go                        the State, its snapshots and its hash
 //	shard.go, offsetset.go, kv.go   its parts, which are copied on write
 //	offsetnode.go                   the tree of deleted offsets
-//	deal.go, dispatch_config.go                dispatching offsets to consumers with credit
+//	assign.go, dispatch_config.go              dispatching offsets to consumers with credit
 //	manifest.go                     the keys that track which records are in the bucket
 package machine

@@ -28,9 +28,9 @@ func (st *State) Put(key string, value []byte) {
 	}
 }
 
-// PackMarkPrefix is followed by a shard and a pack folder to form a PackMark's key. Applying a stub
-// sets the key, so no stub can lack one. Packs and stubs have no keys of their own, since there are
-// too many.
+// PackMarkPrefix is followed by a shard and a pack folder to form a PackMark's key. Applying a
+// remote reference sets the key, so no remote reference can lack one. Packs and remote references
+// have no keys of their own, since there are too many.
 const PackMarkPrefix = ManifestPrefix + "p/"
 
 // MarkKey is the key of the shard's mark for a folder of packs.
@@ -40,11 +40,11 @@ func MarkValue(r Range) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(r.From)), uint64(r.To))
 }
 
-// markStub extends the mark for a stub that is appended at an offset.
-func (st *State) markStub(sh Shard, base int64, stub record.Batch) {
-	pack := stub.Ref().Pack
+// markRemoteRef extends the mark for a remote reference that is appended at an offset.
+func (st *State) markRemoteRef(sh Shard, base int64, remoteRef record.Batch) {
+	pack := remoteRef.Ref().Pack
 	key := MarkKey(sh, pack[:strings.LastIndexByte(pack, '/')+1])
-	marked := Range{base, base + int64(stub.LastOffsetDelta()) + 1}
+	marked := Range{base, base + int64(remoteRef.LastOffsetDelta()) + 1}
 	if value, _ := st.KV.Get(key); len(value) == 16 {
 		marked.From = int64(binary.BigEndian.Uint64(value))
 	}

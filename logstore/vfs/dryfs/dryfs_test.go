@@ -36,8 +36,8 @@ func describe(t *testing.T, fsys vfs.FS, dir string) (all []byte) {
 
 func TestADryRunSeesItsChangesAndLeavesNone(t *testing.T) {
 	t.Parallel()
-	r, dry, untouched, twin := seed.Rand(t), New(), t.TempDir(), t.TempDir()
-	for _, dir := range []string{untouched, twin} {
+	r, dry, untouched, proxyQueue := seed.Rand(t), New(), t.TempDir(), t.TempDir()
+	for _, dir := range []string{untouched, proxyQueue} {
 		for _, name := range []string{"0", "1"} {
 			if err := os.WriteFile(filepath.Join(dir, name), bytes.Repeat([]byte("old"+name), pageBytes/2), 0o600); err != nil {
 				t.Fatal(err)
@@ -72,8 +72,8 @@ func TestADryRunSeesItsChangesAndLeavesNone(t *testing.T) {
 			}
 			return errors.Join(err, f.Close())
 		}
-		got, want := do(dry, untouched), do(vfs.OS, twin)
-		if (got == nil) != (want == nil) || !bytes.Equal(describe(t, dry, untouched), describe(t, vfs.OS, twin)) {
+		got, want := do(dry, untouched), do(vfs.OS, proxyQueue)
+		if (got == nil) != (want == nil) || !bytes.Equal(describe(t, dry, untouched), describe(t, vfs.OS, proxyQueue)) {
 			t.Fatalf("after step %d, operation %d, the files differ; the errors are %v and %v", step, op, got, want)
 		}
 	}

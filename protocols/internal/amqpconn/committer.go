@@ -78,7 +78,7 @@ func (p *committer[T]) releaseMemory() {
 }
 
 func (p *committer[T]) newWriteBatch() *writeBatch[T] {
-	return &writeBatch[T]{messages: publish.Gathering{Log: p.c.o.Store, Gate: p.o.Router.Gate(), Direct: p.producer != nil, Producer: p.producer}}
+	return &writeBatch[T]{messages: publish.WriteBatch{Log: p.c.o.Store, Gate: p.o.Router.Gate(), Direct: p.producer != nil, Producer: p.producer}}
 }
 
 // add adds a message, and records its position in order.

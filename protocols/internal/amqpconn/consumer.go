@@ -41,12 +41,12 @@ func (c *Conn) Portion(to *Consumer, size int) int {
 		c.Meter.Remind(pause, c.Drained)
 		return 0
 	}
-	space := c.out.Room()
+	space := c.out.FreeSpace()
 	if space <= 0 {
 		c.starve(to)
 		// Check again, because space may have become free before the consumer was listed, and nothing
 		// would wake it.
-		if space = c.out.Room(); space <= 0 {
+		if space = c.out.FreeSpace(); space <= 0 {
 			return 0
 		}
 	}

@@ -2,7 +2,7 @@ package amqpconn
 
 import "testing"
 
-func TestAWideGatheringWaitsOnlyWhileTheReaderFillsIt(t *testing.T) {
+func TestAWideWriteBatchWaitsOnlyWhileTheReaderFillsIt(t *testing.T) {
 	for what, c := range map[string]struct {
 		isWide                   bool
 		backlog, hurried, wanted int

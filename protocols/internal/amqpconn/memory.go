@@ -34,7 +34,7 @@ func (c *Conn) SetReceived(bytes int) {
 // all vhosts, but a quota must not. gathered is the memory of the publisher's buffered messages.
 func (c *Conn) holdsUpOthers(cause error, batched int) bool {
 	b := c.o.Store.Memory()
-	holdsMemory := max(batched, int(c.received.Load())) > budget.Small && b.IsTight(budget.Incoming) && b.Figures().Waiting > 0
+	holdsMemory := max(batched, int(c.received.Load())) > budget.Small && b.IsTight(budget.Incoming) && b.Stats().Waiting > 0
 	return errtype.Is[*vhostquota.Error](cause) && (holdsMemory || c.forced.Load() != nil)
 }
 

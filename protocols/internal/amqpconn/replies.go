@@ -34,7 +34,7 @@ func (p *committer[T]) sendReplies(g *writeBatch[T], wait logstore.Durability) (
 	if len(g.replyQueues) != g.count() || g.bytes() > replyBytesMax {
 		return false, nil
 	}
-	storeCopy := func(add func(*publish.Gathering)) error {
+	storeCopy := func(add func(*publish.WriteBatch)) error {
 		alone := p.newWriteBatch()
 		add(&alone.messages)
 		return p.commit(alone, nil, publish.Plan{Txn: logstore.Txn{Wait: wait}, Reroutes: true})

@@ -54,8 +54,8 @@ func (e *TxLimitError) Error() string { return fmt.Sprintf(e.format, e.limit) + 
 func (tx *Transaction) Publish(m *message.Published, mandatory bool, uncommitted *int) error {
 	size := len(m.Exchange) + len(m.RoutingKey) + len(m.Properties) + len(m.Body) + txMessageOverhead
 	switch {
-	case tx.Bytes+size > publish.GatheringMax:
-		return &TxLimitError{"a transaction can publish at most %d bytes", publish.GatheringMax}
+	case tx.Bytes+size > publish.WriteBatchMax:
+		return &TxLimitError{"a transaction can publish at most %d bytes", publish.WriteBatchMax}
 	case *uncommitted+size > UncommittedMax:
 		return &TxLimitError{"the open transactions of a connection can hold at most %d bytes", UncommittedMax}
 	}
@@ -107,7 +107,7 @@ type Routed struct {
 	Dropped int64           // unroutable and not mandatory
 	Unbound int64           // the dropped messages that were meant for a queue
 
-	Messages publish.Gathering
+	Messages publish.WriteBatch
 }
 
 // RouteTx routes a transaction's messages by the current bindings. Each of the count messages comes

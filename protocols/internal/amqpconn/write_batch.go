@@ -34,7 +34,7 @@ const (
 )
 
 type writeBatch[T any] struct {
-	messages publish.Gathering
+	messages publish.WriteBatch
 	results  []PublishResult[T] // one for each message, including those without a queue
 	wanted   bool               // the client waits for an outcome
 	isWide   bool               // a message has many queues, see flood.go
@@ -78,7 +78,7 @@ func (g *writeBatch[T]) isFull(to *exchange.Route, bytesMax int) bool {
 // channel or link can tell the client.
 func (g *writeBatch[T]) untold(r *PublishResult[T]) error {
 	if !r.Wanted && r.number != unplaced {
-		if violation := g.messages.Misfit(int(r.number)); violation != nil {
+		if violation := g.messages.Violation(int(r.number)); violation != nil {
 			return violation
 		}
 	}

@@ -29,9 +29,9 @@ func Version(s *logstore.Store, vhost string) (unchanged logstore.Condition, inU
 // Raise returns the transaction that raises the queue's fence. The token must be unique.
 func (q Queue) Raise(token []byte) logstore.Txn {
 	return logstore.Txn{
-		If:        []logstore.Condition{logstore.KeyAbsent(q.key(fencePrefix))},
-		Do:        []logstore.Op{logstore.Put(q.key(fencePrefix), token), logstore.Put(versionPrefix+q.Vhost, token)},
-		MakesRoom: true,
+		If:         []logstore.Condition{logstore.KeyAbsent(q.key(fencePrefix))},
+		Do:         []logstore.Op{logstore.Put(q.key(fencePrefix), token), logstore.Put(versionPrefix+q.Vhost, token)},
+		FreesSpace: true,
 	}
 }
 

@@ -92,7 +92,7 @@ func FinishGaps(ctx context.Context, s *logstore.Store) error {
 		return true
 	})
 	for some := range slices.Chunk(ops, gapsAtOnce) {
-		if _, err := s.Commit(ctx, logstore.Txn{Do: some, Wait: logstore.Relaxed, MakesRoom: true}); err != nil {
+		if _, err := s.Commit(ctx, logstore.Txn{Do: some, Wait: logstore.Relaxed, FreesSpace: true}); err != nil {
 			return err
 		}
 	}

@@ -136,7 +136,7 @@ func (r *Reader) Hidden() []logstore.Range { return r.hidden }
 
 // Absent returns the next batch's header if HeadersOnly omitted its records.
 func (r *Reader) Absent() (header record.Batch, isAbsent bool) {
-	if len(r.pending) == 0 || !r.pending[0].IsStub() {
+	if len(r.pending) == 0 || !r.pending[0].IsRemoteRef() {
 		return record.Batch{}, false
 	}
 	return r.pending[0], true
@@ -152,7 +152,7 @@ func (r *Reader) NextBatch(mayDecompress bool) bool {
 	switch {
 	case b.Codec() == record.None:
 		r.records = b.Iter(nil)
-	case r.HeadersOnly && b.IsStub():
+	case r.HeadersOnly && b.IsRemoteRef():
 		r.records = record.Iter{}
 	case mayDecompress:
 		r.decompress(b)

@@ -16,7 +16,7 @@ const stepBytes = 32 << 10
 func Remove(ctx context.Context, s *logstore.Store, prefix string, only logstore.Condition, also func(value []byte) []logstore.Op) error {
 	const opBytes = 64 // overhead per operation, in addition to the key
 	for {
-		txn, bytes := logstore.Txn{If: []logstore.Condition{only}, Wait: logstore.Relaxed, MakesRoom: true}, 0
+		txn, bytes := logstore.Txn{If: []logstore.Condition{only}, Wait: logstore.Relaxed, FreesSpace: true}, 0
 		s.Scan(prefix, func(key string, value []byte) bool {
 			txn.Do = append(txn.Do, logstore.Remove(key))
 			if also != nil {

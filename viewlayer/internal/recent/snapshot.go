@@ -167,7 +167,7 @@ func (m *Memory) write(ctx context.Context, known map[string]*snapshot, wanted m
 			bytes += 2*len(key) + len(s.raw) + 256
 		}
 		if left--; bytes > saveBytes || left == 0 && bytes > 0 {
-			txn.Wait, txn.MakesRoom = logstore.Relaxed, !grows // erasure must continue when the disk is full
+			txn.Wait, txn.FreesSpace = logstore.Relaxed, !grows // erasure must continue when the disk is full
 			// After a conflict, such as with the deletion of a vhost, the next call starts again.
 			if _, err := m.store.Commit(ctx, txn); err != nil && !errors.Is(err, logstore.ErrConflict) {
 				return err

@@ -19,17 +19,17 @@ func TestAnIndexRecordKeepsInterruptions(t *testing.T) {
 	}
 }
 
-func TestADealtClaimHasOneRangeOfMessages(t *testing.T) {
+func TestAAssignedClaimHasOneRangeOfMessages(t *testing.T) {
 	t.Parallel()
 	for ranges, isRight := range map[string]bool{"[4,1]": true, "[4,0]": false, "[4,1],[6,1]": false, "[4,1,1,0]": false} {
-		_, _, _, err := ParseDealt([]byte(`{"kind":"claim","ranges":[` + ranges + `],"seat":1,"time":1}`))
+		_, _, _, err := ParseAssigned([]byte(`{"kind":"claim","ranges":[` + ranges + `],"seat":1,"time":1}`))
 		if (err == nil) != isRight {
 			t.Errorf("the ranges %s give the error %v", ranges, err)
 		}
 	}
 }
 
-func FuzzNoNameMisleadsParseDealt(f *testing.F) {
+func FuzzNoNameMisleadsParseAssigned(f *testing.F) {
 	for _, name := range []string{"q", `,"ranges":[[1,1]],"seat":1,"time":1}`, `\`, ",", "time", "\x01\xff"} {
 		f.Add(name)
 	}
@@ -37,11 +37,11 @@ func FuzzNoNameMisleadsParseDealt(f *testing.F) {
 	f.Fuzz(func(t *testing.T, name string) {
 		template := Template(SubjectOf(&topic.Topic{Namespace: name, Name: name}), 7, Suffix(name, Stamp(name, 3)))
 		value := []byte(fill.Replace(string(template)))
-		if registration, s, at, err := ParseDealt(value); registration != 7 || s != (Span{First: 40, End: 42}) || at != 1700 || err != nil {
+		if registration, s, at, err := ParseAssigned(value); registration != 7 || s != (Span{First: 40, End: 42}) || at != 1700 || err != nil {
 			t.Errorf("%s is read as %d, %v, %d; error %v", value, registration, s, at, err)
 		}
 		for _, cut := range []int{0, len(value) / 2, len(value) - 1} {
-			if _, _, _, err := ParseDealt(value[:cut]); err == nil {
+			if _, _, _, err := ParseAssigned(value[:cut]); err == nil {
 				t.Errorf("%s is no error", value[:cut])
 			}
 		}

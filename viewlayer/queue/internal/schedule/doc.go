@@ -5,7 +5,7 @@
 // message, because transaction conditions decide who holds a message.
 //
 //	modes.go   which mechanisms a queue's rules allow
-//	dealer.go  whether the node takes messages, or asks the log to dispatch them
+//	onappend.go  whether the node takes messages, or asks the log to dispatch them
 //	ring.go    whose turn it is to take
 //	race.go    how long a node pauses when nodes take without turns
 //	pace.go    how many messages to claim beyond a consumer's credit

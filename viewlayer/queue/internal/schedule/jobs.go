@@ -20,7 +20,7 @@ const (
 	// occasional long jobs.
 	probation = 512
 	// steadyBacklog is the minimum backlog per consumer for preclaiming by job length. A shorter one
-	// goes to idle workers, and does not interrupt dealing.
+	// goes to idle workers, and does not interrupt dispatch on append.
 	steadyBacklog = 2 * SmallTake
 	// SteadyTTL is the minimum message TTL for preclaiming by job length. If their node fails, the
 	// messages wait for its expiry.

@@ -7,12 +7,12 @@ type Traits struct {
 	RequeuesAtTail bool
 	Priorities     bool // more than one message priority is in use
 	Partitioned    bool
-	ShortTTL       bool // requeuing a refused offer could outlast its arrival grace
+	ShortTTL       bool // requeuing a refused provisional claim could outlast its arrival grace
 	Special        bool // a plain topic, a share, a direct topic, or __undelivered
 }
 
 // Modes are the mechanisms that a queue may use in addition to plain takes.
-type Modes struct{ Turns, Preclaims, Dealing bool }
+type Modes struct{ Turns, Preclaims, OnAppend bool }
 
 // Modes returns the mechanisms that a queue with these traits may use.
 func (t Traits) Modes() Modes {
@@ -24,5 +24,5 @@ func (t Traits) Modes() Modes {
 	case t.Partitioned, t.ShortTTL, t.Special:
 		return Modes{Turns: true, Preclaims: true}
 	}
-	return Modes{Turns: true, Preclaims: true, Dealing: true}
+	return Modes{Turns: true, Preclaims: true, OnAppend: true}
 }

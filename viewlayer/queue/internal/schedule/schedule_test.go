@@ -43,7 +43,7 @@ func TestTheNodeWithMostLossesGoesFirst(t *testing.T) {
 }
 
 func TestABurstIsLeftToTheTurnsOnceForEachOpening(t *testing.T) {
-	var d Dealer
+	var d OnAppendControl
 	for range 2 {
 		if d.Yields(0, true) || d.Yields(5, false) || !d.Yields(5, true) || d.Yields(5, true) {
 			t.Error("only the first burst with rivals must delay the opening")
@@ -55,7 +55,7 @@ func TestABurstIsLeftToTheTurnsOnceForEachOpening(t *testing.T) {
 }
 
 func TestABacklogIsRequestedOnlyIfThatClearsIt(t *testing.T) {
-	var d Dealer
+	var d OnAppendControl
 	d.NoteRequest(7)
 	for b, want := range map[Backlog]bool{
 		{Waiting: 40, Credit: 40}:                    false,

@@ -1,0 +1,3 @@
+package onappend
+
+func (s *Registration[C]) Fetched() int64 { return s.got }
