@@ -59,7 +59,7 @@ func TestEveryErrorOfTheViewsHasItsReplyCode(t *testing.T) {
 		"queue.MoveError":             {&queue.MoveError{}, wire.PreconditionFailed},
 		"queue.StreamError":           {&queue.StreamError{}, wire.NotImplemented},
 		"message.PropertiesError":     {&message.PropertiesError{}, wire.SyntaxErrorCode},
-		"topic.MisfitError":           {&topic.ViolationError{Reason: "n is no number"}, wire.PreconditionFailed},
+		"topic.ViolationError":        {&topic.ViolationError{Reason: "n is no number"}, wire.PreconditionFailed},
 		"message.TableError":          {&message.TableError{}, wire.SyntaxErrorCode},
 		"message.TooLargeError":       {&message.TooLargeError{}, wire.PreconditionFailed},
 	}

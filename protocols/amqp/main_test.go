@@ -6,4 +6,8 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
-func TestMain(m *testing.M) { sim.All(m, nil) }
+func TestMain(m *testing.M) {
+	sim.All(m, sim.RealTime{
+		"TestLargeBodiesReuseTheirBuffers": "it counts allocations, and a simulated socket copies all bytes",
+	})
+}
