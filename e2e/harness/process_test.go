@@ -9,7 +9,7 @@ func TestAbortShowsWhereABrokerWas(t *testing.T) {
 	t.Parallel()
 	b := Start(t, Options{Alone: true})
 	stacks, err := b.process().abort()
-	if err != nil || !b.Ended() || !strings.Contains(stacks, "gateway.(*Gateway).Run") {
+	if err != nil || !b.Ended() || !strings.Contains(stacks, "server.(*Gateway).Run") {
 		t.Errorf("ended: %v, error: %v, printed: %q", b.Ended(), err, stacks)
 	}
 }

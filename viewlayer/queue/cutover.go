@@ -287,7 +287,7 @@ func (c *cutoverRun) checkQueue(ctx context.Context, q *Queue, t *topic.Topic, t
 	case c.KeepOffsets && (backlog > 0 || q.v.router.IsBound(t)):
 		return q.refuseMove("must be empty and unbound for -keep-offsets, or both sides would get some messages")
 	case backlog > 0 && c.QueuedUnread:
-		c.done.Warnings = append(c.done.Warnings, fmt.Sprintf("of its %d messages, queue %q drops those that the group has got or will get", backlog, t.Name))
+		c.done.Warnings = append(c.done.Warnings, fmt.Sprintf("of its %d messages, queue %q drops those that the group will get or has passed, even by a reset or seek", backlog, t.Name))
 	case backlog > 0 && !c.reliesOnBacklog():
 		c.done.Warnings = append(c.done.Warnings, fmt.Sprintf("queue %q has %d messages, which the group may get too, because it keeps its offsets; "+
 			"check them with polylog queue peek, and purge the duplicates", t.Name, backlog))
