@@ -12,13 +12,13 @@ import (
 func TestACleanSessionEndsInOneTransactionUnlessItMayGainKeys(t *testing.T) {
 	t.Parallel()
 	for name, row := range map[string]struct {
-		filter  string
-		isLate  bool // a second subscription fails, and is ordered just before the disconnection
-		commits int
+		filter string
+		isLate bool // a second subscription fails, and is ordered just before the disconnection
+		inOne  bool // otherwise any node may finish the deletion, so the number of attempts varies
 	}{
-		"plain":     {filter: "a/+", commits: 1},
-		"shared":    {filter: "$share/g/a/+", commits: 3}, // the last one deletes the group
-		"uncertain": {filter: "a/+", isLate: true, commits: 2},
+		"plain":     {filter: "a/+", inOne: true},
+		"shared":    {filter: "$share/g/a/+"},
+		"uncertain": {filter: "a/+", isLate: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -43,7 +43,7 @@ func TestACleanSessionEndsInOneTransactionUnlessItMayGainKeys(t *testing.T) {
 				synctest.Wait()
 				order.Release()
 				c.expectNoSessionKeys()
-				expect(t, "commits", order.Len()-before, fmt.Sprint(row.commits))
+				expect(t, "one commit", order.Len()-before == 1, fmt.Sprint(row.inOne))
 			})
 		})
 	}
