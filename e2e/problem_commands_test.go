@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
@@ -121,4 +123,37 @@ func TestTheAdviceForAnOmittedMoveHandlesEachMessageOnce(t *testing.T) {
 		}
 	}
 	client.ExpectEmpty(t, ch, "billing")
+}
+
+// The group's offset was removed while it was stopped, so it has continued at the end.
+func TestTheAdviceForAnOmittedMoveDropsNothingAfterAGap(t *testing.T) {
+	t.Parallel()
+	sim.OrSoak(t)
+	b, ch := startEvents(t)
+	admin.LoginSays(t, b, "exchange pair events -topic-per key", 0)
+	must(t, ch.Tx())
+	publish := func(body string) {
+		must(t, ch.Publish("events", "order.paid", false, false, amqp.Publishing{Body: []byte(body)}))
+		must(t, ch.TxCommit())
+	}
+	member := client.Kafka(t, b, kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("order.paid"))
+	time.Sleep(10 * time.Second)
+	publish("handled")
+	member.PollFetches(t.Context())
+	must(t, member.CommitUncommittedOffsets(t.Context()))
+	member.Close()
+	publish("removed")
+	publish("skipped")
+	must(t, ch.Publish("", "billing", false, false, amqp.Publishing{Body: []byte("direct")}))
+	must(t, ch.TxCommit())
+	const move = "move billing -to-group billing -topics auto -unread queued"
+	admin.LoginSays(t, b, move+" -dry-run", 0, "keeps 1 messages")
+
+	var below kadm.Offsets
+	below.AddOffset("order.paid", 0, 2, -1)
+	removed, err := kadm.NewClient(client.Kafka(t, b)).DeleteRecords(t.Context(), below)
+	must(t, errors.Join(err, removed.Error()))
+	admin.LoginSays(t, b, "group reset billing order.paid -to latest", 0)
+	admin.LoginSays(t, b, move, 1, "has already removed", "-unread keep")
+	admin.LoginSays(t, b, "move billing -to-group billing -topics auto -unread keep", 0, "has 4 messages")
 }

@@ -23,34 +23,40 @@ import (
 // they stopped. Most of those messages are copies of the group's records, but the queue also has
 // those from before the group's first start, and those that were sent directly to it.
 
-// fingerprint is equal for a topic's record and its copy in a queue. It also returns their time.
-func (c *cutoverRun) fingerprint(rec record.Record, at int64) (uint64, int64) {
-	sum := xxhash.Sum64(rec.Value)
-	for it := rec.Headers(); it.Next(); { // a routed record has its producer's time
+// fingerprint identifies a message. A topic's record and its copy in a queue have the same sum.
+type fingerprint struct {
+	sum           uint64
+	sent, arrived int64 // Unix ms; a routed record was sent at its producer's time
+	isDirect      bool  // it was addressed to the queue, so no topic has it
+}
+
+func (c *cutoverRun) fingerprint(rec record.Record, at int64) fingerprint {
+	f := fingerprint{sum: xxhash.Sum64(rec.Value), sent: at, arrived: at, isDirect: true}
+	for it := rec.Headers(); it.Next(); {
 		if h := it.Header(); string(h.Key) == message.HeaderTimestampMs {
 			if produced, err := strconv.ParseInt(string(h.Value), 10, 64); err == nil {
-				return sum + uint64(produced), produced
+				return fingerprint{sum: f.sum + uint64(produced), sent: produced, arrived: at}
 			}
 		}
 	}
 	var m message.Delivered
 	if message.IsFromAMQP(rec) && c.converter.ToAMQP(rec, at, message.Origin{}, &m) == nil {
-		sum += xxhash.Sum64(m.Exchange) ^ xxhash.Sum64(m.RoutingKey)>>1
+		f.sum, f.isDirect = f.sum+(xxhash.Sum64(m.Exchange)^xxhash.Sum64(m.RoutingKey)>>1), len(m.Exchange) == 0
 	}
-	return sum + uint64(at), at
+	f.sum += uint64(at)
+	return f
 }
 
-// readQueues returns the sorted fingerprints of the queues' ready messages, and the oldest's time.
-func (c *cutoverRun) readQueues(ctx context.Context) (all []uint64, oldest int64, err error) {
-	oldest, err = math.MaxInt64, c.q.v.awaitReadable(ctx)
+// readQueues returns the fingerprints of each queue's ready messages, and the oldest one's time.
+func (c *cutoverRun) readQueues(ctx context.Context) (all [][]fingerprint, oldest int64, err error) {
+	all, oldest, err = make([][]fingerprint, len(c.queues)), math.MaxInt64, c.q.v.awaitReadable(ctx)
 	for i := 0; i < len(c.queues) && err == nil; i++ {
 		err = c.queues[i].q.Peek(ctx, Position{Partition: AllPartitions}, func(d *Delivery) bool {
-			sum, at := c.fingerprint(d.Record, d.Timestamp)
-			all, oldest = append(all, sum), min(oldest, at, d.Timestamp)
+			f := c.fingerprint(d.Record, d.Timestamp)
+			all[i], oldest = append(all[i], f), min(oldest, f.sent, f.arrived)
 			return true
 		})
 	}
-	slices.Sort(all)
 	return all, oldest, err
 }
 
@@ -83,9 +89,15 @@ func (c *cutoverRun) findQueued(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	var sums []uint64
+	for _, all := range queued {
+		for _, f := range all {
+			sums = append(sums, f.sum)
+		}
+	}
+	slices.Sort(sums)
 	isQueued := func(r *partition.Reader) bool {
-		sum, _ := c.fingerprint(r.Record(), r.Timestamp())
-		_, found := slices.BinarySearch(queued, sum)
+		_, found := slices.BinarySearch(sums, c.fingerprint(r.Record(), r.Timestamp()).sum)
 		return found
 	}
 	for t, end := range ends {
@@ -106,11 +118,19 @@ func (c *cutoverRun) findQueued(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return c.checkCopies(ctx, queued, oldest)
 }
 
 // startMargin is how long a new group's members may take to look up the end of their partitions.
 const startMargin = 2 * time.Second
+
+// readingSince returns since when, in Unix ms, the group has got every record that it has passed.
+func (c *cutoverRun) readingSince(t *topic.Topic) int64 {
+	if at := c.q.v.moves.groups.SubscribedSince(c.Group, t); at > 0 {
+		return at + startMargin.Milliseconds()
+	}
+	return math.MaxInt64
+}
 
 // original is a topic's record. The group gets it if its copy has reached a queue after a time.
 type original struct {
@@ -118,24 +138,25 @@ type original struct {
 	after int64 // Unix ms
 }
 
-// dropCopies drops the queues' copies of the records that the group has not read, and of those that
-// have arrived since it could last skip to the end. The call can be repeated.
-func (c *cutoverRun) dropCopies(ctx context.Context) error {
+// originals are sorted by compareOriginals.
+type originals []original
+
+func compareOriginals(a, b original) int {
+	return cmp.Or(cmp.Compare(a.sum, b.sum), cmp.Compare(a.after, b.after))
+}
+
+// readOriginals returns the topics' records from a time on.
+func (c *cutoverRun) readOriginals(ctx context.Context, since int64) (all originals, err error) {
 	v := c.q.v
-	var all []original
-	_, oldest, err := c.readQueues(ctx)
 	for i := 0; i < len(c.topics) && err == nil; i++ {
 		t, committed := c.topics[i], []int64(nil)
 		committed, _, err = v.moves.groups.Committed(c.Group, t)
-		began := int64(math.MaxInt64)
-		if at := v.moves.groups.SubscribedSince(c.Group, t); at > 0 {
-			began = at + startMargin.Milliseconds()
-		}
+		began := c.readingSince(t)
 		for part := 0; part < len(committed) && err == nil; part++ {
-			_, err = findRecord(ctx, v.store, t.Shards[part], oldest, maxOffset, func(r *partition.Reader) bool {
-				var o original
-				o.sum, _ = c.fingerprint(r.Record(), r.Timestamp())
-				if r.Offset() < committed[part] {
+			start := max(committed[part], c.verified[t.Shards[part]])
+			_, err = findRecord(ctx, v.store, t.Shards[part], since, maxOffset, func(r *partition.Reader) bool {
+				o := original{sum: c.fingerprint(r.Record(), r.Timestamp()).sum}
+				if r.Offset() < start {
 					o.after = began
 				}
 				all = append(all, o)
@@ -143,36 +164,114 @@ func (c *cutoverRun) dropCopies(ctx context.Context) error {
 			})
 		}
 	}
+	slices.SortFunc(all, compareOriginals)
+	return all, err
+}
+
+// find returns the index of the first original of a message.
+func (all originals) find(f fingerprint) (first int, exists bool) {
+	first, _ = slices.BinarySearchFunc(all, original{f.sum, math.MinInt64}, compareOriginals)
+	return first, first < len(all) && all[first].sum == f.sum
+}
+
+// matcher returns a function that reports whether a message of one queue is a copy of a record that
+// the group gets. Each record matches one message.
+func (all originals) matcher() func(fingerprint) bool {
+	used := make([]uint32, len(all)) // at the first of equal sums
+	return func(f fingerprint) bool {
+		first, exists := all.find(f)
+		if !exists {
+			return false
+		}
+		if i := first + int(used[first]); i == len(all) || all[i].sum != f.sum || f.arrived <= all[i].after {
+			return false
+		}
+		used[first]++
+		return true
+	}
+}
+
+// checkCopies refuses the cutover if the group may have lost its place. A group whose offset was
+// removed continues at the end by default, so its offsets no longer show what it has handled. A dry
+// run also learns how many messages stay.
+func (c *cutoverRun) checkCopies(ctx context.Context, queued [][]fingerprint, oldest int64) error {
+	all, err := c.readOriginals(ctx, oldest)
 	if err != nil {
 		return err
 	}
-	order := func(a, b original) int { return cmp.Or(cmp.Compare(a.sum, b.sum), cmp.Compare(a.after, b.after)) }
-	slices.SortFunc(all, order)
-	drop := redrive{Letters: Letters{Limit: never}, drops: true, why: topic.EndRemoved, how: topic.Dropped}
-	for _, each := range c.queues {
-		used := make([]uint32, len(all)) // at the first of equal fingerprints; each record has one copy
-		drop.chosen = func(it *item) bool {
-			sum, _ := c.fingerprint(it.rec, it.ts)
-			first, _ := slices.BinarySearchFunc(all, original{sum, math.MinInt64}, order)
-			if first == len(all) {
-				return false
+	var orphans []fingerprint
+	for i, messages := range queued {
+		kept, isCopy := int64(0), all.matcher()
+		for _, f := range messages {
+			if !isCopy(f) {
+				kept++
 			}
-			i := first + int(used[first])
-			if i == len(all) || all[i].sum != sum || it.ts <= all[i].after {
-				return false
+			if _, exists := all.find(f); !exists && !f.isDirect {
+				orphans = append(orphans, f)
 			}
-			used[first]++
-			return true
 		}
-		done, err := drop.run(ctx, each.q, "drop")
+		if c.DryRun {
+			c.warnOfKept(c.queues[i].topic, kept)
+		}
+	}
+	for _, t := range c.topics {
+		until, err := removedUntil(ctx, c.q.v.store, t)
 		if err != nil {
 			return err
-		} else if done.OtherOrigin > 0 {
-			c.done.Warnings = append(c.done.Warnings, fmt.Sprintf("queue %q keeps %d messages that were sent directly to it, or that the group "+
-				"may have skipped when it started without offsets; let an AMQP consumer handle them", each.topic.Name, done.OtherOrigin))
+		}
+		began := c.readingSince(t)
+		if slices.ContainsFunc(orphans, func(f fingerprint) bool { return f.arrived > began && f.sent <= until }) {
+			return c.q.refuseMove(fmt.Sprintf("has messages that topic %q has already removed, so the group may have skipped later ones; "+
+				"use -unread keep, and then let an AMQP consumer handle the queue's messages, or purge them", t.Name))
 		}
 	}
 	return nil
+}
+
+// removedUntil returns a time, in Unix ms, after which a topic has all its records.
+func removedUntil(ctx context.Context, store *logstore.Store, t *topic.Topic) (until int64, _ error) {
+	for _, sh := range t.Shards {
+		if first, _, _ := store.Bounds(sh); partition.Removed(store, sh, 0, first) == 0 {
+			continue
+		}
+		_, at, found, err := store.OffsetByTime(ctx, sh, 0)
+		if err != nil || !found {
+			return math.MaxInt64, err
+		}
+		until = max(until, at)
+	}
+	return until, nil
+}
+
+// dropCopies drops the queues' copies of the records that the group has not read, and of those that
+// have arrived since it could last skip to the end. The call can be repeated.
+func (c *cutoverRun) dropCopies(ctx context.Context) error {
+	_, oldest, err := c.readQueues(ctx)
+	if err != nil {
+		return err
+	}
+	all, err := c.readOriginals(ctx, oldest)
+	if err != nil {
+		return err
+	}
+	drop := redrive{Letters: Letters{Limit: never}, drops: true, why: topic.EndRemoved, how: topic.Dropped}
+	for _, each := range c.queues {
+		isCopy := all.matcher()
+		drop.chosen = func(it *item) bool { return isCopy(c.fingerprint(it.rec, it.ts)) }
+		done, err := drop.run(ctx, each.q, "drop")
+		if err != nil {
+			return err
+		}
+		c.warnOfKept(each.topic, done.OtherOrigin)
+	}
+	return nil
+}
+
+func (c *cutoverRun) warnOfKept(queue *topic.Topic, n int64) {
+	if n > 0 {
+		c.done.Warnings = append(c.done.Warnings, fmt.Sprintf("queue %q keeps %d messages that were sent directly to it, or that the group "+
+			"may have skipped when it started without offsets; let an AMQP consumer handle them", queue.Name, n))
+	}
 }
 
 // findRecord returns the offset of the first record from a time on that matches, or else end.
