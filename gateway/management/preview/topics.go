@@ -1,11 +1,13 @@
 package preview
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/polylog-broker/polylog/gateway/links"
 	"github.com/polylog-broker/polylog/gateway/web/api"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/delay"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
@@ -46,11 +48,34 @@ func Vhost(c *api.Call, runner *links.Runner, name string) (effects []api.Effect
 		}
 	}
 	topics, err := c.Topics.List(name)
+	if err != nil {
+		return nil, err
+	}
+	all := access.Unrestricted(c.By(), name)
 	for _, t := range topics {
-		if n := c.Records(t); n > 0 && !t.Internal {
+		if n := c.Records(t) + c.Queues.ParkedLetters(t); n > 0 && !t.Internal {
 			effects = append(effects, deletion(queue.Deletable{Records: n}, nil, true))
-			locate(effects[len(effects)-1:], t, access.Unrestricted(c.By(), name))
+			locate(effects[len(effects)-1:], t, all)
 		}
 	}
-	return effects, err
+	retained, err := c.Sessions.RetainedTopics(all, "")
+	if err != nil {
+		return nil, err
+	}
+	var delayed int64
+	err = delay.EachWaiting(c.Topics, 0, func(w *delay.Waiting) bool {
+		if w.Namespace == name {
+			delayed++
+		}
+		return c.Ctx.Err() == nil
+	})
+	lose := func(n int64, what string) {
+		if n > 0 {
+			text := fmt.Sprintf("the vhost %q loses %s", name, api.Counted(n, what))
+			effects = append(effects, api.Effect{Kind: "deleted", Vhost: name, Messages: n, Named: true, Text: text})
+		}
+	}
+	lose(delayed, "delayed message")
+	lose(int64(len(retained)), "retained MQTT message")
+	return effects, cmp.Or(err, c.Ctx.Err())
 }

@@ -311,10 +311,13 @@ func TestPreviewOfAVhostDeletion(t *testing.T) {
 	f.want(201, "PUT queues/v/q", `{"durable":true}`)
 	f.want(200, "POST exchanges/v/amq.default/publish", `{"routing_key":"q","payload":"x","payload_encoding":"string","properties":{}}`)
 	for _, vhost := range []string{"v", "%2F"} {
+		f.want(201, "PUT exchanges/"+vhost+"/later", `{"type":"x-delayed-message","arguments":{"x-delayed-type":"fanout"}}`)
+		f.want(200, "POST exchanges/"+vhost+"/later/publish",
+			`{"routing_key":"","payload":"x","payload_encoding":"string","properties":{"headers":{"x-delay":600000}}}`)
 		f.want(201, "PUT parameters/shovel/"+vhost+"/feed", `{"value":{"src-uri":"amqp:///v","src-queue":"from","dest-uri":"amqp://","dest-queue":"to"}}`)
 	}
 	f.wantEffects("DELETE vhosts/v", ``, `the shovel "feed" in vhost "/" stops`, `the queue "q" loses 1 stored record`,
-		`"ops" loses all access to vhost "v"`, `the link "feed" is deleted`)
+		`the vhost "v" loses 1 delayed message`, `"ops" loses all access to vhost "v"`, `the link "feed" is deleted`)
 	f.confirming(api.ConfirmNamed).want(409, "DELETE vhosts/v", ``, `in vhost \"/\" stops`)
 	f.want(204, "POST vhosts/v/deletion/protection", ``)
 	f.want(412, "DELETE vhosts/v?dry_run=true", ``)
