@@ -256,3 +256,24 @@ func TestAUserMayDivertToAMissingTopicOfItsOwn(t *testing.T) {
 		}
 	}
 }
+
+func TestDivertedMessagesNeedReadPermissionOnTheirTopic(t *testing.T) {
+	t.Parallel()
+	b := launchRegistry(t)
+	for _, queue := range []string{"orders", "orders-invalid", "mails", "mails-invalid"} {
+		b.manage("PUT", "queues/%2F/"+queue, `{"durable":true}`)
+	}
+	b.manage("PUT", "policies/%2F/checked", `{"pattern":"^orders$","definition":{"schema-validation":"id"}}`)
+	b.manage("PUT", "users/ann", `{"password":"ann","tags":""}`)
+	for _, c := range []struct {
+		pattern, queue string
+		mayRead        bool
+	}{{"-", "orders-invalid", false}, {"^orders", "orders-invalid", true}, {"-", "mails-invalid", true}} {
+		b.manage("PUT", "permissions/%2F/ann", `{"configure":"","write":"","read":"`+c.pattern+`"}`)
+		p := b.views.logins.Table().Principal(access.Identity{Name: "ann"}, "/", "")
+		queue := access.FindQueue(b.views.topics, "/", c.queue)
+		if err := p.Allow(access.Consume, queue); (err == nil) != c.mayRead || p.May(access.Read, queue) != c.mayRead {
+			t.Errorf("with the pattern %q, reading %s gives %v", c.pattern, c.queue, err)
+		}
+	}
+}

@@ -4,7 +4,8 @@ import "github.com/polylog-broker/polylog/viewlayer/topic"
 
 // A pairing creates topics that hold an exchange's messages, under names that a user's patterns may
 // match by accident. Reading such a topic is therefore checked like the binding that fills it,
-// unless an ACL allows Read on the topic's exact name.
+// unless an ACL allows Read on the topic's exact name. In the same way, reading the topic for
+// another topic's invalid messages needs Read on that other topic.
 
 // Origin says that a topic holds the messages of a topic exchange that match a binding key.
 type Origin struct{ Exchange, Key string }
@@ -36,13 +37,23 @@ func (p *Principal) hiddenOrigin(r Resource, mode ifUnknown) (*Origin, error) {
 	return nil, nil
 }
 
+// needsDivertSource reports whether reading the resource needs Read on r.divertedFrom.
+func (p *Principal) needsDivertSource(r Resource) bool {
+	return r.divertedFrom != nil && p.table != nil && p.judgeACLs(p.current(), r).byName&Read == 0
+}
+
 func (p *Principal) mayReadOrigins(r Resource) bool {
 	hidden, _ := p.hiddenOrigin(r, p.onMay)
-	return hidden == nil
+	return hidden == nil && (!p.needsDivertSource(r) || p.May(Read, Topic(r.divertedFrom)))
 }
 
 // allowOrigins refuses a topic that holds keys which the principal may not read.
 func (p *Principal) allowOrigins(r Resource) error {
+	if p.needsDivertSource(r) {
+		if err := p.Allow(Read, Topic(r.divertedFrom)); err != nil {
+			return err
+		}
+	}
 	hidden, err := p.hiddenOrigin(r, p.onAllow)
 	if hidden != nil && err == nil && p.table.catchUpToRefuse() {
 		hidden, err = p.hiddenOrigin(r, p.onAllow)

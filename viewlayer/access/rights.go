@@ -75,7 +75,8 @@ type Resource struct {
 	Kind Kind
 	Name string // of a topic: its own name, not the escaped one that Kafka clients use
 
-	id topic.ID // of an existing topic that is no queue, and so may have origins
+	id           topic.ID     // of an existing topic that is no queue, and so may have origins
+	divertedFrom *topic.Topic // see topic.Topic.DivertedFrom
 
 	queue, mqtt, internal, undelivered, feed, captures bool
 }
@@ -84,7 +85,7 @@ type Resource struct {
 func Topic(t *topic.Topic) Resource {
 	declaredByAMQP := t.IsQueue() || t.MovedTo != "" || t.Arguments != nil || t.IsDeletedQueue()
 	r := Resource{
-		Kind: KindTopic, Name: t.Name, queue: declaredByAMQP, mqtt: t.IsMQTT(),
+		Kind: KindTopic, Name: t.Name, queue: declaredByAMQP, mqtt: t.IsMQTT(), divertedFrom: t.DivertedFrom(),
 		internal: t.Internal, undelivered: t.Undelivered, feed: feed.IsName(t.Name), captures: t.Captures(),
 	}
 	if !t.IsDeclared() {

@@ -22,6 +22,7 @@ const (
 
 	topicNameStrategy = "io.confluent.kafka.serializers.subject.TopicNameStrategy"
 	divertPrefix      = "divert:"
+	divertSuffix      = "-invalid"
 )
 
 var strategies = Values{String, topicNameStrategy + ", because a topic has one subject", func(v string) (string, bool) {
@@ -103,7 +104,7 @@ func (t *Topic) readSchemaRule() *SchemaRule {
 	target := DivertTarget(t.Config)
 	r := &SchemaRule{
 		Payloads: validation == "payload", Stamps: t.Config[ConfigSchemaStamp] == "true",
-		Counts: invalid == "count", Refuses: invalid == "refuse", Diverts: target != "", Aside: cmp.Or(target, t.Name+"-invalid"),
+		Counts: invalid == "count", Refuses: invalid == "refuse", Diverts: target != "", Aside: cmp.Or(target, t.Name+divertSuffix),
 	}
 	r.Version, _ = strconv.Atoi(t.Config[ConfigSchemaVersion]) // latest becomes 0
 	r.IgnoresFormats = t.Config[ConfigSchemaFormats] == "false"
@@ -118,6 +119,18 @@ func (t *Topic) readSchemaRule() *SchemaRule {
 
 // SchemaRule returns the rule of the topic's latest version, or nil if its records are not checked.
 func (t *Topic) SchemaRule() *SchemaRule { return t.Latest().schema }
+
+// DivertedFrom returns the topic whose invalid messages go to t only because of t's name, or nil.
+func (t *Topic) DivertedFrom() *Topic {
+	name, isNamed := strings.CutSuffix(t.Name, divertSuffix)
+	if !isNamed || t.Catalog() == nil {
+		return nil
+	}
+	if from, err := t.Catalog().Find(t.Namespace, name); err == nil && from.schema != nil && !from.schema.Diverts {
+		return from
+	}
+	return nil
+}
 
 // Contents are the parts of a record that schemas apply to.
 type Contents struct {
