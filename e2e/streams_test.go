@@ -74,6 +74,39 @@ func TestKafkaTopicIsReadAsAStream(t *testing.T) {
 	}
 }
 
+func TestConsumersOfATopicThatTheyDeclaredAsAStreamDoNotCompete(t *testing.T) {
+	t.Parallel()
+	harness.SimulateCluster(t)
+	b := startSTOMP(t)
+	client.CreateTopic(t, b, "events", 2)
+	producer := client.Kafka(t, b, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	client.Produce(t, producer, client.Record("events", 0, "old"))
+	var consumers []<-chan amqp.Delivery
+	for range 2 {
+		ch := client.OpenChannel(t, client.DialAMQP(t, b))
+		client.Declare(t, ch, "events", amqp.Table{"x-queue-type": "stream"})
+		must(t, ch.Qos(10, 0, false))
+		ds, err := ch.Consume("events", "", false, false, false, false, amqp.Table{"x-other": 1})
+		must(t, err)
+		consumers = append(consumers, ds)
+	}
+	subscriber := client.DialSTOMP(t, b.STOMP)
+	must(t, subscriber.Subscribe("1", "/queue/events", "x-queue-type:stream", "ack:client", "prefetch-count:10"))
+	client.Produce(t, producer, client.Record("events", 1, "new"))
+	subscriber.Expect(t, "new")
+	for _, ds := range consumers {
+		if d := client.Next(t, ds); string(d.Body) != "new" {
+			t.Errorf("a consumer gets %q", d.Body)
+		}
+	}
+	worker := client.OpenChannel(t, client.DialAMQP(t, b)) // another connection still takes the messages
+	jobs, err := worker.Consume("events", "", false, false, false, false, nil)
+	must(t, err)
+	if a, b := client.Next(t, jobs), client.Next(t, jobs); string(a.Body) != "old" && string(b.Body) != "old" {
+		t.Errorf("a worker gets %q and %q", a.Body, b.Body)
+	}
+}
+
 func TestStreamsSurviveAKillAndKeepToTheirRetention(t *testing.T) {
 	t.Parallel()
 	b := harness.Start(t, harness.Options{Args: []string{"--set", "retention.interval=100ms"}})

@@ -45,6 +45,9 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 	if err != nil {
 		return cmp.Or(c.s.o.Queues.Allow(c.Rights(), access.Read, name), err)
 	}
+	if args, err = c.streams.Arguments(q, args); err != nil {
+		return err
+	}
 	to := &consumer{ch: ch, tag: []byte(tag), origin: originOf(q), source: q}
 	to.NoAck, to.Limit = m.NoAck, ch.prefetch
 	if !isReply {

@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/protocols/stream"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 )
 
 // connection is one client connection. Its reader owns all fields, unless a comment says otherwise.
@@ -46,8 +47,9 @@ type connection struct {
 	sessions  map[uint16]*session // changed only through show
 	last      *session            // the session of the last frame
 	hasOwn    bool                // the connection has declared an exclusive queue
-	trusts    bool                // the client has sent a pre-settled message
-	uncertain *wire.Error         // why the client's outcomes may not be on disk
+	streams   queue.DeclaredStreams
+	trusts    bool        // the client has sent a pre-settled message
+	uncertain *wire.Error // why the client's outcomes may not be on disk
 
 	replyLinks int // number of links that have a queue for direct replies
 

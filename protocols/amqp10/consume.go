@@ -108,6 +108,9 @@ func (l *link) consume(a *wire.Attach, sel selection) (*consumer, error) {
 			return nil, err
 		}
 	}
+	if sel.arguments, err = c.streams.Arguments(q, sel.arguments); err != nil {
+		return nil, err
+	}
 	to := newConsumer(l, q, a)
 	if err := to.subscribe(sel, copies); err != nil {
 		to.cancel()

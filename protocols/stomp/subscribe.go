@@ -307,6 +307,9 @@ func (c *connection) consume(req *request, name string) (*subscription, error) {
 	if err != nil {
 		return nil, cmp.Or(queues.Allow(c.Rights(), access.Read, name), err)
 	}
+	if req.arguments, err = c.streams.Arguments(q, req.arguments); err != nil {
+		return nil, err
+	}
 	sub := c.newSubscription(req, q)
 	sub.needs, sub.origin.Streamed = q.RightsToConsume(req.arguments), q.Streams(req.arguments)
 	if err := cmp.Or(sub.allow(), req.checkFor(name, sub.origin.Streamed)); err != nil {
