@@ -21,7 +21,7 @@ func moveCommand() Command {
 			"keep-offsets": "with -topics: keep the committed offsets of a group that already reads the topics",
 			"unrouted":     "`ACTION` for unread records that the queue's bindings do not match: skip or copy",
 			"unread":       "with -topics: `ACTION` for records that the group has not read before the cutover: keep, skip, or queued (keep those that wait in the queue, which drops its copies)",
-			"force":        "move the queue even if a link uses it, or if readers or workers would lose messages",
+			"force":        "move the queue even if a link uses it, or if readers or workers would lose or repeat messages",
 			"dry-run":      "show the result without changing anything",
 		},
 	}

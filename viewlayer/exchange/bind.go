@@ -58,11 +58,14 @@ func (r *Router) Bind(ctx context.Context, b Binding) (err error) {
 		if err != nil {
 			return err
 		}
-		err = r.commit(ctx, logstore.Txn{
+		txn := logstore.Txn{
 			If: append(endsExist, logstore.KeyAbsent(key)),
 			Do: []logstore.Op{logstore.Put(key, raw), r.restamp(stampPrefix + source.id)},
-		})
-		return r.auditBinding(ctx, "bind", &b, err)
+		}
+		if source.competes() {
+			r.keepCutoverRoutes(&txn)
+		}
+		return r.auditBinding(ctx, "bind", &b, r.commit(ctx, txn))
 	})
 }
 

@@ -28,6 +28,7 @@ func (r *Router) delete(ctx context.Context, x *exchange, only ...logstore.Condi
 		FreesSpace: true,
 	}
 	r.deletingExchange(&txn, x)
+	r.keepCutoverRoutes(&txn)
 	err := r.commit(ctx, txn)
 	x.audit(ctx, "delete", nil, err)
 	if err != nil {
@@ -59,6 +60,9 @@ func (r *Router) removeBindings(ctx context.Context, keys []string, only ...logs
 			txn.Do = append(txn.Do, logstore.Remove(key))
 			source, _ := bindingEnds(key)
 			sources[source] = true
+		}
+		if slices.ContainsFunc(chunk, r.mayLeadToCutover) {
+			r.keepCutoverRoutes(&txn)
 		}
 		if err := r.commit(ctx, txn); err != nil {
 			return err

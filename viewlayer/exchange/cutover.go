@@ -70,8 +70,9 @@ func (g *graph) feeders(t *topic.Topic) map[string][]string {
 // The bounds of CompareBindings: the bindings that it tries for each topic, and its warnings.
 const probesMax, differencesMax = 1000, 10
 
-// CompareBindings warns of messages that queues and their event topics would not get equally.
-func (r *Router) CompareBindings(queues, topics []*topic.Topic) (warnings []string) {
+// CompareBindings warns of messages that queues and their event topics would not get equally. If
+// a message would reach two of the topics, overlap is the warning about it.
+func (r *Router) CompareBindings(queues, topics []*topic.Topic) (warnings []string, overlap string) {
 	namespace := queues[0].Namespace
 	to := &Route{isProbe: true, Publisher: access.Unrestricted("", namespace)}
 	var ofQueues []Binding
@@ -92,15 +93,18 @@ func (r *Router) CompareBindings(queues, topics []*topic.Topic) (warnings []stri
 			if r.Route(namespace, &probe, to) != nil || !includes(to.Queues, bound) {
 				continue // the binding depends on more than the key
 			}
-			if difference := to.compare(queues, topics); difference != "" {
+			if difference, isTwice := to.compare(queues, topics); difference != "" {
 				warning := fmt.Sprintf("messages published to exchange %q with key %q %s", b.Source, b.Key, difference)
+				if isTwice {
+					overlap = warning
+				}
 				if len(warnings) < differencesMax && !slices.Contains(warnings, warning) {
 					warnings = append(warnings, warning)
 				}
 			}
 		}
 	}
-	return warnings
+	return warnings, overlap
 }
 
 // probesOf returns the bindings whose keys CompareBindings tries. A topic that routes by partition
@@ -121,7 +125,7 @@ func (r *Router) probesOf(t *topic.Topic) (probes []Binding) {
 // keyOfPartition returns a partition's routing key under route.key=topic-partition.
 func keyOfPartition(name string, partition int) string { return fmt.Sprintf("%s-%d", name, partition) }
 
-func (to *Route) compare(queues, topics []*topic.Topic) string {
+func (to *Route) compare(queues, topics []*topic.Topic) (difference string, isTwice bool) {
 	var reached []string
 	for _, t := range topics {
 		if includes(to.Queues, t) || includes(to.Captures, t) {
@@ -130,11 +134,11 @@ func (to *Route) compare(queues, topics []*topic.Topic) string {
 	}
 	switch {
 	case len(reached) == 0:
-		return "can miss all listed topics; those stay with the queue's consumers"
+		return "can miss all listed topics; those stay with the queue's consumers", false
 	case len(reached) > 1:
-		return fmt.Sprintf("reach both %q and %q, so the group gets them twice", reached[0], reached[1])
+		return fmt.Sprintf("reach both %q and %q, so the group gets them twice", reached[0], reached[1]), true
 	case !slices.ContainsFunc(queues, func(q *topic.Topic) bool { return includes(to.Queues, q) }):
-		return fmt.Sprintf("can reach %q without reaching the queue, so the group gets more than the queue did", reached[0])
+		return fmt.Sprintf("can reach %q without reaching the queue, so the group gets more than the queue did", reached[0]), false
 	}
-	return ""
+	return "", false
 }

@@ -94,13 +94,17 @@ const routeNamesMax = 256 << 10
 
 // RoutesTo returns the bindings and settings that route the topics' messages to the queue. While
 // none of them changes, a message that has reached the queue would reach it again.
-func (r *Router) RoutesTo(queue *topic.Topic, topics []*topic.Topic) (routes []cutover.Route) {
+func (r *Router) RoutesTo(queue *topic.Topic, topics []*topic.Topic) []cutover.Route {
+	return r.graphOf(queue.Namespace).routesTo(queue, topics)
+}
+
+func (g *graph) routesTo(queue *topic.Topic, topics []*topic.Topic) (routes []cutover.Route) {
 	size := 0
 	add := func(name string, definition ...any) {
 		routes = append(routes, cutover.Route{Name: name, Digest: xxhash.Sum64(fmt.Appendf(nil, "%q", definition))})
 		size += len(name)
 	}
-	edges, _ := r.graphOf(queue.Namespace).upstream(queue)
+	edges, _ := g.upstream(queue)
 	var competing set[*exchange] // exchanges whose other bindings can take messages away from the queue
 	for _, e := range edges {
 		if e.isAlternate || e.from.matches == ConsistentHash {
@@ -111,7 +115,7 @@ func (r *Router) RoutesTo(queue *topic.Topic, topics []*topic.Topic) (routes []c
 	}
 	for _, x := range competing.list {
 		var all []string
-		for _, b := range r.BindingsFrom(x.Namespace, x.Name) {
+		for _, b := range g.r.BindingsFrom(x.Namespace, x.Name) {
 			all = append(all, bindingKey("", b.Destination, &b))
 		}
 		slices.Sort(all)

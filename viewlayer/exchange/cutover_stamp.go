@@ -38,5 +38,6 @@ func (r *Router) reroutingTopic(txn *logstore.Txn, t *topic.Topic) {
 			txn.If, txn.Do = append(txn.If, x.exists()), append(txn.Do, r.restamp(stampPrefix+x.id))
 		}
 	}
+	r.keepCutoverRoutes(txn)
 	txn.Do = append(txn.Do, r.restamp(versionKey))
 }

@@ -265,7 +265,8 @@ func TestPartitionsAreComparedWithTheirQueues(t *testing.T) {
 	p.Partitions = 2
 	s.pair(p)
 	topics := s.PairedTopics("/", "orders")
-	all, one := s.CompareBindings(queues, topics), s.CompareBindings(queues[:1], topics)
+	all, _ := s.CompareBindings(queues, topics)
+	one, _ := s.CompareBindings(queues[:1], topics)
 	if all != nil || len(one) != 1 || !strings.Contains(one[0], `"orders-1"`) {
 		t.Errorf("the warnings are %q for all queues, and %q for the first", all, one)
 	}

@@ -231,8 +231,11 @@ func (c *cutoverRun) check(ctx context.Context, txn *logstore.Txn) error {
 		return err
 	}
 	if !c.KeepOffsets {
-		c.done.Warnings = append(v.router.CompareBindings(c.queues.topics(), c.topics),
-			c.queues.warnings(func(t *topic.Topic) []string { return v.cutoverWarnings(t, c.topics) })...)
+		differences, overlap := v.router.CompareBindings(c.queues.topics(), c.topics)
+		if overlap != "" && !c.Force {
+			return c.q.refuseMove("cannot be cut over, because " + overlap + "; choose topics that do not overlap, move without -topics, or add -force")
+		}
+		c.done.Warnings = append(differences, c.queues.warnings(func(t *topic.Topic) []string { return v.cutoverWarnings(t, c.topics) })...)
 	}
 	if err := c.chooseStarts(txn); err != nil {
 		return err
@@ -287,7 +290,7 @@ func (c *cutoverRun) checkQueue(ctx context.Context, q *Queue, t *topic.Topic, t
 	case c.KeepOffsets && (backlog > 0 || q.v.router.IsBound(t)):
 		return q.refuseMove("must be empty and unbound for -keep-offsets, or both sides would get some messages")
 	case backlog > 0 && c.QueuedUnread:
-		c.done.Warnings = append(c.done.Warnings, fmt.Sprintf("of its %d messages, queue %q drops those that the group will get or has passed, even by a reset or seek", backlog, t.Name))
+		c.done.Warnings = append(c.done.Warnings, fmt.Sprintf("of its %d messages, queue %q drops those that the group has committed or will get", backlog, t.Name))
 	case backlog > 0 && !c.reliesOnBacklog():
 		c.done.Warnings = append(c.done.Warnings, fmt.Sprintf("queue %q has %d messages, which the group may get too, because it keeps its offsets; "+
 			"check them with polylog queue peek, and purge the duplicates", t.Name, backlog))

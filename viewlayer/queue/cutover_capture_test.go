@@ -198,3 +198,62 @@ func TestRollbackSkipsNothingAfterARouteHasChanged(t *testing.T) {
 		})
 	}
 }
+
+// Each route leads to the queue only for a part of the cutover.
+func TestRollbackSkipsNothingThatATemporaryRouteBrought(t *testing.T) {
+	t.Parallel()
+	bind := func(b exchange.Binding) (add, remove func(movingStand)) {
+		b.Namespace = "/"
+		return func(s movingStand) { s.check(s.v.router.Bind(s.t.Context(), b)) },
+			func(s movingStand) { s.check(s.v.router.Unbind(s.t.Context(), b)) }
+	}
+	toQueue, fromQueue := bind(exchange.Binding{Source: "plain", Destination: "q", Key: "b"})
+	toExchange, fromExchange := bind(exchange.Binding{Source: "plain", Destination: "amq.direct", ToExchange: true, Key: "b"})
+	toOther, fromOther := bind(exchange.Binding{Source: "first", Destination: "other", Key: "b"})
+	for name, c := range map[string]struct {
+		source      string
+		open, close func(movingStand)
+	}{
+		"a binding":             {"plain", toQueue, fromQueue},
+		"an exchange's binding": {"plain", toExchange, fromExchange},
+		"an alternate exchange": {"first", fromOther, toOther},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cutoverTest(t, func(s movingStand) {
+				s.captureInto("a")
+				s.declare("other")
+				s.addExchange("plain", exchange.Direct)
+				s.addExchange("first", exchange.Direct, "alternate-exchange", "amq.direct")
+				toOther(s)
+				s.check(s.cutOver(toTopicA))
+				c.open(s)
+				s.emitCaptured(c.source, "b")
+				s.emitCaptured("", "other")
+				c.close(s)
+				s.expectRefusal(s.rollBack(skippingInA), "for a part of the cutover")
+				if problems := s.v.MoveProblems(s.topicNamed("q")); strings.Contains(strings.Join(problems, ""), "restore it") {
+					s.t.Errorf("a route that the cutover never had is reported: %q", problems)
+				}
+				c.open(s)
+				if c.source == "first" { // its two routings exclude each other
+					s.expectRefusal(s.rollBack(skippingInA), "-unrouted copy")
+					return
+				}
+				s.check(s.rollBack(skippingInA))
+				s.expectInOrder("q", "b")
+			})
+		})
+	}
+}
+
+func TestCutoverToOverlappingTopicsNeedsForce(t *testing.T) {
+	t.Parallel()
+	cutoverTest(t, func(s movingStand) {
+		s.createAs(topic.ImplicitKafka, "twin", 1)
+		s.bindKeys("amq.direct", "twin", "a")
+		both := Cutover{Move: toTopicA.Move, Topics: []string{"a", "twin"}}
+		s.expectRefusal(s.cutOver(both), "gets them twice")
+		both.Force = true
+		s.check(s.cutOver(both))
+	})
+}

@@ -27,7 +27,7 @@ func (m *moves) markRolledBack(t *topic.Topic, txn *logstore.Txn) {
 
 // routeProblems reports changes to bindings and pairings that could make a cutover miss messages.
 func (v *View) routeProblems(queue *topic.Topic, state *cutover.State, topics []*topic.Topic) (problems []string) {
-	if changed := state.ChangedRoutes(v.router.RoutesTo(queue, topics)); len(changed) > 0 {
+	if changed := slices.DeleteFunc(state.ChangedRoutes(v.router.RoutesTo(queue, topics)), cutover.Route.IsLate); len(changed) > 0 {
 		problems = append(problems, changed[0].Name+" was changed or removed since, so the group or a rollback may miss messages; restore it")
 	}
 	paired, _ := v.router.PairedTopicsFor(queue)

@@ -24,8 +24,8 @@ func (c *chunk) shouldCopy(m *message.Published, match cutover.Match) (bool, err
 	if match == cutover.Uncertain {
 		reason = record + " may have been routed to it by " + hiddenRoutes + "; both -unrouted skip and -unrouted copy will copy such records"
 	} else if c.changedRoute != "" {
-		reason = fmt.Sprintf("%s was changed or removed during the cutover, so %s may belong to the queue; "+
-			"undo that change, let the group catch up, or choose -unrouted copy", c.changedRoute, record)
+		reason = fmt.Sprintf("%s was changed or removed, so %s may belong to the queue; "+
+			"restore it, let the group catch up, or choose -unrouted copy", c.changedRoute, record)
 	}
 	return false, c.q.refuseMove("is still cut over, because " + reason)
 }

@@ -382,7 +382,7 @@ paths:
         - {name: unread, in: query, schema: {type: string, enum: [keep, skip, queued]}, description: For records that the group has not read before the cutover.}
         - {name: keep-offsets, in: query, schema: {type: boolean}, description: The group reads the event topics already.}
         - {name: unrouted, in: query, schema: {type: string, enum: [skip, copy]}, description: "For unread records that the queue's bindings do not match."}
-        - {name: force, in: query, schema: {type: boolean}, description: "Move the queue even if a link uses it, or if readers or workers would lose messages."}
+        - {name: force, in: query, schema: {type: boolean}, description: "Move the queue even if a link uses it, or if readers or workers would lose or repeat messages."}
         - {name: timeout, in: query, schema: {type: string}, description: "How long consumers may take to finish, such as 30s."}
         - $ref: "#/components/parameters/dry-run"
       responses:

@@ -44,7 +44,7 @@ type Queue struct {
 type State struct {
 	Group  string
 	Topics []Topic
-	Routes []Route // the routes when the cutover began or was extended
+	Routes []Route // the routes at the cutover, and later ones that may have been removed
 	// Peers are the other queues that were cut over in the same move. They have the same group and
 	// topics, and are rolled back together. Deleted queues stay in the list.
 	Peers []Topic

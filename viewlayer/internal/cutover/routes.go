@@ -2,6 +2,7 @@ package cutover
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -40,4 +41,38 @@ func (s *State) ChangedRoutes(current []Route) (changed []Route) {
 		}
 	}
 	return changed
+}
+
+// lateSuffix ends the name of a route that was added after the cutover.
+const lateSuffix = ", as it was for a part of the cutover,"
+
+// IsLate reports whether the route was added after the cutover.
+func (r Route) IsLate() bool { return strings.HasSuffix(r.Name, lateSuffix) }
+
+// lateRoutesMax bounds a state. Beyond it, forgottenRoutes stands for all further routes.
+const lateRoutesMax = 200
+
+// forgottenRoutes equals no route, so it always counts as changed.
+var forgottenRoutes = Route{Name: "one of many routes" + lateSuffix}
+
+// AddRoutes adds the routes that the state lacks, and reports whether it has changed.
+func (s *State) AddRoutes(current []Route) bool {
+	added := (&State{Routes: current}).ChangedRoutes(s.Routes)
+	if len(added) == 0 || slices.Contains(s.Routes, forgottenRoutes) {
+		return false
+	}
+	late := len(added)
+	for _, r := range s.Routes {
+		if r.IsLate() {
+			late++
+		}
+	}
+	if late > lateRoutesMax {
+		s.Routes = append(s.Routes, forgottenRoutes)
+		return true
+	}
+	for _, r := range added {
+		s.Routes = append(s.Routes, Route{r.Name + lateSuffix, r.Digest})
+	}
+	return true
 }
