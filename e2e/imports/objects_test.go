@@ -52,7 +52,7 @@ func awaitTrue(t *testing.T, what string, is func() bool) {
 func (j joinedSides) finish() {
 	j.t.Helper()
 	j.there.remove("connections/username/mover")
-	importSays(j.t, j.b, "rabbitmq http://mover:"+sourcePassword+"@"+j.there.http+" -vhosts shop -finish -definitions=false", 0, "no longer joined")
+	importSays(j.t, j.b, "rabbitmq http://mover:"+sourcePassword+"@"+j.there.http+" -vhosts shop -finish", 0, "no longer joined")
 }
 
 func TestRemovingOneOfTwoDifferingCopiesSparesTheOther(t *testing.T) {
@@ -309,7 +309,7 @@ func TestACopyThatIsDeclaredOtherwiseUnbindsNothing(t *testing.T) {
 	}
 }
 
-func TestARestartBringsNoRevokedUserBack(t *testing.T) {
+func TestNoLaterImportBringsARevokedUserBack(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)
 	j := newJoinedSides(t, map[string]amqp.Table{"mail": nil})
@@ -323,6 +323,10 @@ func TestARestartBringsNoRevokedUserBack(t *testing.T) {
 	j.statusShows("queue mail may move", "user 'app': only the source has it")
 	run.cancel()
 	<-run.status
+	j.finish()
+	for _, flags := range []string{" -finish", ""} {
+		importSays(t, j.b, "rabbitmq http://mover:"+sourcePassword+"@"+j.there.http+" -vhosts shop"+flags, 0, "no definitions are imported")
+	}
 	if j.here.get("users/app", new(any)) == nil {
 		t.Error("the user is back")
 	}
@@ -344,7 +348,7 @@ func TestAnEmptyQueueThatHasExpiredOrWasDeletedIsNotLeft(t *testing.T) {
 	client.Ready(t, ch, "filled")
 	j.here.awaitQueues(false, "empty", "filled")
 	j.there.remove("connections/username/mover")
-	importSays(t, j.b, "rabbitmq http://mover:"+sourcePassword+"@"+j.there.http+" -vhosts shop -finish -definitions=false", 1,
+	importSays(t, j.b, "rabbitmq http://mover:"+sourcePassword+"@"+j.there.http+" -vhosts shop -finish", 1,
 		"left: queue 'filled'", "declare it here", "has left 1 object")
 }
 

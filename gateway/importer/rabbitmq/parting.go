@@ -41,6 +41,28 @@ func (r *RabbitMQ) runFinish(ctx context.Context, began time.Time) (importer.Sum
 	return summary, err
 }
 
+// keepNewerDefinitions turns the import of definitions off for a source that has migrated with
+// -both. The source's would restore the users, passwords and bindings that were replaced here.
+func (r *RabbitMQ) keepNewerDefinitions(ctx context.Context, file definitions) error {
+	for _, vhost := range file.vhostNames() {
+		if !r.Definitions {
+			break
+		}
+		err := r.Persist(ctx, func() error {
+			has, err := r.bridge.HasMigrated(ctx, vhost)
+			if has {
+				r.Definitions = false
+				r.Sayf("no definitions are imported, because -both has copied those of %s", vhostObject(vhost))
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // dismantle removes the importer's own objects from the vhosts that were joined, and returns those
 // vhosts.
 func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {

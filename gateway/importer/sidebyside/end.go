@@ -16,12 +16,16 @@ import (
 
 // WasJoined reports whether the node remembers a migration of the vhost.
 func (b *Bridge) WasJoined(ctx context.Context, name string) (bool, error) {
-	var stored importapi.Agreed
+	stored, err := b.storedAgreed(ctx, name)
+	return stored.Source != "", err
+}
+
+func (b *Bridge) storedAgreed(ctx context.Context, name string) (stored importapi.Agreed, err error) {
 	node := b.vhost(name).sides[here]
 	if err := node.get(ctx, node.importPath("agreed"), &stored); !isRefusal(err) {
-		return stored.Source != "", err
+		return stored, err
 	}
-	return false, nil // the node is older, or lacks the vhost
+	return stored, nil // the node is older, or lacks the vhost
 }
 
 // Dismantle deletes a vhost's proxy queues and ingress exchanges, and drains its relays. No

@@ -95,7 +95,25 @@ func (b *Bridge) NotePast(ctx context.Context, name string) error {
 			m.stored.add(m.stored.marked(pastObject, string(o.version)), true)
 		}
 	}
+	m.stored.add(m.stored.marked(pastObject, ""), true) // see HasMigrated
 	return m.stored.save(ctx)
+}
+
+// HasMigrated reports whether a vhost is joined with this source, or was until -finish.
+func (b *Bridge) HasMigrated(ctx context.Context, name string) (bool, error) {
+	stored, err := b.storedAgreed(ctx, name)
+	if err != nil || stored.Source == "" && len(stored.Items) == 0 {
+		return false, err
+	}
+	source, err := b.Identify(ctx)
+	if err != nil {
+		return false, err
+	}
+	a, err := loadAgreed(ctx, b.vhost(name).sides[here], source)
+	if errtype.Is[fatal](err) { // it is joined with another source
+		return false, nil
+	}
+	return err == nil && (!a.isNew || a.has(a.marked(pastObject, ""))), err
 }
 
 // isTemporary reports whether an object is deleted automatically, and redeclared by clients.
