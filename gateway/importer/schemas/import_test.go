@@ -92,7 +92,7 @@ func TestImportForeseesWhatItLeavesAndKeepsItsIDsFree(t *testing.T) {
 	for name, c := range map[string]struct {
 		highest string // the source's answer
 		next    int
-	}{"by its versions": {"", 10}, "by the source's count": {`{"maxId":20}`, 21}} {
+	}{"by its versions": {"", 1_000_010}, "by the source's count": {`{"maxId":20}`, 1_000_021}} {
 		versions := map[string]string{
 			"a-user": fmt.Sprintf(refersTo, 2, "b-type"), "b-type": `{"id":1,"schema":"{\"type\":\"fixed\",\"name\":\"T\",\"size\":1}"}`,
 			"c-user": fmt.Sprintf(refersTo, 8, "d-broken"), "d-broken": `{"id":9,"schemaType":"XML","schema":"<a/>"}`,

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -175,6 +176,10 @@ func (s *Schemas) sourcesOf(d confluent.Document, taken map[subjectVersion]bool)
 	return all
 }
 
+// futureIDs is how many ids are left to the source, whose clients keep registering schemas. If both
+// registries assigned one id, consumers would decode records with the wrong schema.
+const futureIDs = 1_000_000
+
 // reserve keeps new local schemas from using the source's ids. Records refer to those ids even if
 // their versions were skipped or permanently deleted. The first call asks the source for its
 // highest id.
@@ -187,7 +192,8 @@ func (s *Schemas) reserve(ctx context.Context, id int) error {
 		_ = s.fetch(ctx, "/schemas/ids/"+strconv.Itoa(id)+"?fetchMaxId=true", &source) // not every registry reports its highest id
 	}
 	s.reserved = max(id, source.MaxID)
-	err := s.ask(ctx, http.MethodPost, "import/ids", confluent.Document{MaxID: s.reserved}, nil)
+	upTo := max(s.reserved, min(s.reserved+futureIDs, math.MaxInt32/2))
+	err := s.ask(ctx, http.MethodPost, "import/ids", confluent.Document{MaxID: upTo}, nil)
 	if importer.HasStatus(err, http.StatusNotFound) {
 		s.WarnOnce("this broker cannot reserve ids, so a new schema may get the id of a version that is not imported")
 		return nil
