@@ -66,6 +66,25 @@ func TestOnlyWhatCanFlowBackIsConfirmed(t *testing.T) {
 	kafkasLimitBindsAllProtocols(newMove(t, "limited", 1, old.Kafka, b))
 }
 
+func TestNoTopicIsCreatedAutomaticallyDuringAMigration(t *testing.T) {
+	t.Parallel()
+	old, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
+	m := newMove(t, "orders", 1, old.Kafka, b)
+	produce := func() error {
+		c := m.here.client(kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(0))
+		defer c.Close()
+		return c.ProduceSync(t.Context(), &kgo.Record{Topic: "refunds"}).FirstErr()
+	}
+	m.finish()
+	follower := m.follow()
+	m.start("import status -may-move -topic orders -wait 1m").ends(0)
+	if err := produce(); !errors.Is(err, kerr.UnknownTopicOrPartition) {
+		t.Errorf("a producer of a topic that Kafka lacks gets %v", err)
+	}
+	follower.stop()
+	must(t, produce())
+}
+
 // playScenes gives each scene a topic of its own on the same two brokers.
 func playScenes(t *testing.T, old string) {
 	b := harness.Start(t, harness.Options{Env: append([]string{"POLYLOG_RETENTION_INTERVAL=1s", "POLYLOG_GROUP_REPLAY_WINDOW=0s", "POLYLOG_GROUP_DISCOVERY_TIME=0s"}, quickGroups...)})
@@ -257,6 +276,12 @@ func keylessRecordsPassIntoACompactedTopic(m *move) {
 	m.here.write(6)
 	follower := m.follow()
 	m.there.awaitEnd(6)
+	here := m.here.read(6)
+	for i, r := range m.there.read(6) {
+		if want := fmt.Sprint("polylog-offset-", i); here[i].Key == nil && string(r.Key) != want {
+			m.t.Errorf("a record without a key has got %q, not %q", r.Key, want)
+		}
+	}
 	follower.signal(os.Interrupt).ends(0)
 }
 

@@ -8,6 +8,8 @@ import (
 	"strconv"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/migration/importapi"
+	"github.com/polylog-broker/polylog/gateway/migration/importstate"
 	"github.com/polylog-broker/polylog/logstore/timing"
 	"github.com/polylog-broker/polylog/protocols/kafka"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -49,6 +51,7 @@ func (g *Gateway) newKafka() *kafka.Server {
 	o.Gate, o.Router, o.Transactions = g.views.queues, g.views.router, g.views.transactions
 	o.Quotas, o.Epochs, o.CleanerBackoff = g.views.quotas, g.views.epochs, g.plan.retention
 	o.Queues = g.views.queues
+	o.IsMigrating = func(vhost string) bool { return importstate.HasWayBack(g.store, vhost, importapi.KafkaSource) }
 	o.ClusterID, o.Advertise, o.Now, o.Logger = g.views.cluster, g.advertiser(), g.now, partLogger(g.log, "kafka")
 	o.Logins, o.Anonymous, o.Clients = g.views.logins, g.admitsAnonymousKafka, &g.clients
 	o.Vhost = func(conn net.Conn) string { return g.plan.kafkaAuth.vhosts.Of(g.kafkaListenerOf(conn).kafka.Name) }

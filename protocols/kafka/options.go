@@ -89,6 +89,8 @@ type Options struct {
 
 	AutoCreate bool // create a missing topic that a client asks for, if the request allows that too
 	Partitions int  // partitions of a topic whose creator gives no number; default 1
+	// IsMigrating reports whether some of a vhost's clients may still use Kafka. It may be nil.
+	IsMigrating func(vhost string) bool
 
 	Limits Limits
 	Now    func() time.Time // default time.Now

@@ -289,8 +289,9 @@ func (b *wayBack) nextBatch(raw []byte, t *kafkaTopic) ([]byte, error) {
 			if _, hasOne := offsetInHeader(headers); hasOne || it.Offset() != b.impliedOffset(b.There+n, b.Sequence+n) {
 				headers = append(headers, record.RecordHeader{Key: []byte(offsetHeader), Value: strconv.AppendInt(nil, it.Offset(), 10)})
 			}
-			if r.Key == nil && t.isCompacted { // Kafka would reject the record permanently, which would block all later ones
-				r.Key = []byte{}
+			// Kafka would reject a record without a key. A unique key keeps it, as Polylog does.
+			if r.Key == nil && t.isCompacted {
+				r.Key = fmt.Appendf(nil, "%s-%d", offsetHeader, it.Offset())
 			}
 			out.Append(it.Timestamp(), r.Key, r.Value, headers)
 			if isFull = out.Size() > limit; isFull && n > 0 {
