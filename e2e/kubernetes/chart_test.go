@@ -49,6 +49,7 @@ func TestChartNamesAWrongValue(t *testing.T) {
 		"tls: {secret: x}":                                                "'secret' not allowed",
 		"persistence: {size: 50GB}":                                       "/persistence/size",
 		"config: {cluster: {secret: x}}":                                  "config.cluster.secret",
+		"config: {mqtt: {anonymous: local}}":                              "config.mqtt.anonymous is local",
 		"config: {cluster.seeds: x}":                                      "cluster.seeds",
 		"config: {http: {listen: ''}}":                                    "config.http.listen",
 		"config: {amqp: {listen: '127.0.0.1:5672'}}":                      "config.amqp.listen",

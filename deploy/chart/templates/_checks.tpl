@@ -39,6 +39,11 @@
   {{- end }}
 {{- end }}
 
+{{- range list "kafka" "mqtt" "stomp" }}
+  {{- if eq (get (get $config . | default dict) "anonymous" | toString) "local" }}
+    {{- fail (printf "config.%s.anonymous is local, but every client behind a sidecar or a port-forward looks local: use none or all" .) }}
+  {{- end }}
+{{- end }}
 {{- if not $listeners.http }}
   {{- fail "config.http.listen must not be empty: the probes need it" }}
 {{- end }}
