@@ -364,6 +364,24 @@ func TestASecondBrokerOfOneNameTakesNothingFromTheFirst(t *testing.T) {
 	aTwinWaits(t, start(t))
 }
 
+func TestACopyOfABrokerLeavesItsShovelsQueueAlone(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	there := start(t)
+	first, dir := start(t, there.amqp), t.TempDir()
+	first.put("shovel", "s", `"src-uri":%q,"src-exchange":"amq.fanout","dest-uri":"amqp://","dest-queue":"out"`, there.uri())
+	first.awaitLinks(running)
+	admin.LoginSays(t, first.b, "backup "+dir, 0)
+	second := siteOf(t, harness.Start(t, harness.Options{Alone: true, Dir: dir, Env: []string{remotesEnv(there.amqp)}}))
+	second.awaitLinks(`"state":"waiting"`, "a restored copy")
+	admin.LoginSays(t, second.b, "link delete s", 0)
+	second.awaitLog("another consumer may be using it")
+	for _, body := range []string{"one", "two"} {
+		there.publish("amq.fanout", "", text(body))
+	}
+	first.take("out", "one", "two")
+}
+
 func aTwinWaits(t *testing.T, there *site) {
 	first, second := start(t, there.amqp), start(t, there.amqp)
 	first.federate(there)

@@ -86,6 +86,13 @@ func contentsOf(t *testing.T, dir string) map[string]string {
 // The rehearsal has the primary's path, settings and write access.
 func TestARehearsalChangesNeitherTheBucketNorARemoteBroker(t *testing.T) {
 	t.Parallel()
+	for _, restore := range []string{"tier restore", "tier restore -follow -once"} {
+		t.Run(restore, func(t *testing.T) { rehearse(t, restore) })
+	}
+}
+
+func rehearse(t *testing.T, restore string) {
+	t.Parallel()
 	sim.OrSoak(t)
 	bucket, remote := t.TempDir(), harness.Start(t, harness.Options{Alone: true})
 	there := client.DialAMQP(t, remote)
@@ -103,7 +110,9 @@ func TestARehearsalChangesNeitherTheBucketNorARemoteBroker(t *testing.T) {
 	client.PublishConfirmed(t, there, "in", "for the primary")
 	before := contentsOf(t, bucket)
 
-	admin.FollowOnce(t, env, b.Dir)
+	if out, status := admin.RunCommand(t, harness.Command{Env: env, Args: append(strings.Fields(restore), b.Dir)}); status != 0 {
+		t.Fatal(out)
+	}
 	admin.CheckLog(t, b)
 	must(t, errors.Join(b.Start(), b.Restart()))
 	here := client.DialAMQP(t, b)

@@ -47,7 +47,8 @@ func TestACleanStopUploadsASnapshotThatAnAdoptionKeeps(t *testing.T) {
 	client.PublishConfirmed(t, conn, "jobs", "last")
 	must(t, b.Stop())
 	client.ExpectConsumed(t, client.DialAMQP(t, promote(t, env)), "jobs", []string{"last"})
-	admin.LoginSays(t, behind, "tier adopt", 0, "is newer than", "tier restore -snapshot")
+	admin.LoginSays(t, behind, "tier adopt", 1, "has run since this broker was restored")
+	admin.LoginSays(t, behind, "tier adopt -force", 0, "is newer than", "tier restore -snapshot")
 
 	dir := t.TempDir()
 	out, status := admin.RunCommand(t, harness.Command{Env: env, Args: []string{"tier", "restore", dir}})
@@ -56,7 +57,7 @@ func TestACleanStopUploadsASnapshotThatAnAdoptionKeeps(t *testing.T) {
 	}
 	rescue := harness.Start(t, harness.Options{Alone: true, Dir: dir, Env: env})
 	client.ExpectConsumed(t, client.DialAMQP(t, rescue), "jobs", []string{"last"})
-	admin.LoginSays(t, rescue, "tier snapshot", 1, "an earlier owner's snapshot") // that holds its links too
+	admin.LoginSays(t, rescue, "tier snapshot", 1, "a standby or a snapshot") // that holds its links too
 	must(t, rescue.Stop())
 	must(t, client.ExpectText(rescue.Log(), "no final snapshot is uploaded"))
 }
@@ -84,7 +85,7 @@ func TestARestoreOnlyWarnsIfTheRoundIsUnreadable(t *testing.T) {
 	}
 	must(t, errors.Join(os.Remove(rounds[0]), os.Rename(rounds[0]+".old", rounds[0])))
 	restored := harness.Start(t, harness.Options{Alone: true, Dir: dirs[0], Env: env})
-	admin.LoginSays(t, restored, "tier snapshot", 1, "an earlier owner's snapshot") // that holds its links too
+	admin.LoginSays(t, restored, "tier snapshot", 1, "a standby or a snapshot") // that holds its links too
 }
 
 func TestARetiredClusterConfirmsNothingAfterItsSnapshot(t *testing.T) {
@@ -130,7 +131,7 @@ func TestARetiredClusterConfirmsNothingAfterItsSnapshot(t *testing.T) {
 	must(t, client.ExpectText(out, "was run after this snapshot")) // the snapshot still says "retired"
 
 	admin.LoginSays(t, admin.Leader(t, c), "tier retire", 0)
-	admin.LoginSays(t, other.Nodes[0], "tier adopt", 0)
+	admin.LoginSays(t, other.Nodes[0], "tier adopt -force", 0)
 	admin.LoginSays(t, c.Nodes[0], "tier adopt", 1, "cannot cancel the switchover")
 	admin.LoginSays(t, c.Nodes[0], "tier adopt -force", 0)
 	must(t, c.AwaitReady())
@@ -146,7 +147,7 @@ func TestAReplacedPrimaryStandsDown(t *testing.T) {
 		fmt.Sprintf(`{"value":{"src-uri":"amqp://guest:guest@%s","dest-uri":"amqp://","src-queue":"in","dest-queue":"in"}}`, remote.AMQP))
 	time.Sleep(3 * time.Second) // the shovel connects, and a snapshot has it
 	second := promote(t, env)
-	admin.LoginSays(t, second, "tier adopt", 0)
+	admin.LoginSays(t, second, "tier adopt -force", 0)
 	awaitNotReady(t, first, "replaced this one")
 	must(t, second.Stop())
 	time.Sleep(2 * time.Second)

@@ -82,7 +82,7 @@ func tierPath(parts ...string) string {
 }
 
 func tierAdopt(fs *flag.FlagSet) apiAction {
-	force := fs.Bool("force", false, "adopt the bucket even if required objects are missing, or after a completed switchover")
+	force := fs.Bool("force", false, "adopt the bucket even if required objects are missing, or its owner has run since the restore or switchover")
 	return func(r *apiRequest) error {
 		answer, err := r.send(http.MethodPost, fmt.Sprintf("%s?force=%t", tierPath("adopt"), *force), nil)
 		if err != nil {

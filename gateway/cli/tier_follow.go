@@ -75,7 +75,7 @@ func (ff *followFlags) run(ctx context.Context, env Env, o standby.Options, effe
 	if err := r.update(ctx); err != nil {
 		return err
 	}
-	if isSuperseded, _ := checkSuperseded(ctx, env, o.Bucket, r.Current()); isSuperseded {
+	if checkSuperseded(ctx, env, o.Bucket, r.Current()) {
 		fmt.Fprintln(env.Stdout, "WARNING: 'polylog tier adopt' was run after this snapshot, so anything that its broker has confirmed since is missing. "+
 			"If that broker still exists, take a snapshot there (for a cluster, with 'polylog tier retire'), and repeat this command.")
 	}

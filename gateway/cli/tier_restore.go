@@ -209,17 +209,17 @@ func explainRestore(err error, dir string, bytes int64) error {
 
 // checkSuperseded warns if the snapshot was superseded. Its own errors are only warnings too,
 // because a restore needs nothing but the snapshot.
-func checkSuperseded(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot) (is, mayBe bool) {
+func checkSuperseded(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot) bool {
 	is, err := tier.IsSuperseded(ctx, b, s)
 	if err != nil {
 		fmt.Fprintf(env.Stderr, "warning: cannot check whether another broker has adopted the bucket since this snapshot: %s. "+
 			"If one has, adopting it again discards that broker's data.\n", printable.Line(err.Error()))
 	}
-	return is, is || err != nil
+	return is
 }
 
 func restore(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot, dir string, effects *restoreEffects) error {
-	isSuperseded, mayBeSuperseded := checkSuperseded(ctx, env, b, s)
+	isSuperseded := checkSuperseded(ctx, env, b, s)
 	p := env.progress("downloading the snapshot")
 	err := tier.Restore(ctx, b, s, dir, p.show)
 	p.end()
@@ -237,18 +237,11 @@ func restore(ctx context.Context, env Env, b bucket.Bucket, s *tier.Snapshot, di
 		if s.Clustered {
 			next += " and run 'polylog cluster recover -apply' on it"
 		}
-		if mayBeSuperseded {
-			next += " and start it without remotes, because another broker may have adopted the bucket"
-		}
-		return fmt.Errorf("the log in %s was damaged before its snapshot was taken: %s, or choose another snapshot with -snapshot", dir, next)
+		return fmt.Errorf("the log in %s was damaged before its snapshot was taken: %s, or choose another snapshot with -snapshot. "+
+			"If another broker may still run its links, start it without remotes", dir, next)
 	}
 	remoteErr := tier.CheckRestored(ctx, b, s, dir)
-	if mayBeSuperseded {
-		err = standby.RequireAdoption(ctx, logstore.Options{Dir: dir})
-	} else if s.Clustered {
-		err = standby.LeaveCluster(ctx, dir)
-	}
-	if err != nil {
+	if err := standby.RequireAdoption(ctx, logstore.Options{Dir: dir}); err != nil {
 		return fmt.Errorf("%w; delete %s, and run the command again", err, dir)
 	}
 	fmt.Fprintf(env.Stdout, "%s has the broker as it was at %s, and is verified.\n%s\n", dir, stamp(s.Time), stepAfterRestore(s, isSuperseded))

@@ -109,7 +109,7 @@ func (r *run) tryCleanUp(ctx context.Context, isEdit bool) error {
 			return err
 		}
 		switch {
-		case a.kind == FederatedExchange && awaitNoConsumer(ctx, from, name) != nil:
+		case a.awaitNoConsumer(ctx, from, name) != nil:
 			a.b.Log.Warnf("%s leaves its queue %q in %s, because another consumer may be using it", a.link, name, placeOf(from))
 		case isEdit:
 			a.retire(ctx, from, name)

@@ -52,7 +52,7 @@ func (a *attempt) runFederatedExchange(ctx context.Context) error {
 	}
 	cluster := a.clusterName()
 	f := &funnel{a: a, side: from, queue: a.upstreamQueue(cluster, from.uri().vhost), cluster: cluster, bound: map[string]exchange.Binding{}}
-	if err := awaitNoConsumer(ctx, from, f.queue); err != nil {
+	if err := a.awaitNoConsumer(ctx, from, f.queue); err != nil {
 		return err
 	}
 	if err := f.requirePermissions(); err != nil {
@@ -81,21 +81,25 @@ func (a *attempt) runFederatedExchange(ctx context.Context) error {
 
 // awaitNoConsumer returns an error if another consumer reads a queue at another broker. It waits
 // briefly, because the link's own previous consumer may still be closing.
-func awaitNoConsumer(ctx context.Context, from side, queue string) error {
+func (l *link) awaitNoConsumer(ctx context.Context, from side, queue string) error {
 	s, isRemote := from.(*remoteVhost)
 	for began := time.Now(); isRemote; tick.Sleep(ctx, 2*retryMin) {
 		if _, consumers, _ := s.count(queue); consumers == 0 { // the next request reports any error
 			break
 		}
 		if time.Since(began) > stopGrace || ctx.Err() != nil {
-			return s.sharedError(queue)
+			return s.sharedError(l, queue)
 		}
 	}
 	return nil
 }
 
-func (s *remoteVhost) sharedError(queue string) error {
-	return s.explain(fmt.Errorf("the queue '%s' has another consumer, so each would get half of the messages; give each broker a unique cluster_name", queue))
+func (s *remoteVhost) sharedError(l *link, queue string) error {
+	advice := "give each broker a unique cluster_name"
+	if l.kind == Shovel {
+		advice = "it may be a restored copy of this broker, or a connection that has not timed out yet"
+	}
+	return s.explain(fmt.Errorf("the queue '%s' has another consumer, so each would get half of the messages; %s", queue, advice))
 }
 
 // funnel is the internal exchange at the upstream.

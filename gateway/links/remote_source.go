@@ -54,7 +54,7 @@ func (s *remoteVhost) carry(ctx context.Context, a *attempt, name string) error 
 	// overtake them. AMQP does not reveal a consumer's owner, so a consumer that outlasts the
 	// heartbeat timeout must be another client's.
 	mayBeHeld := a.kind == Shovel && !a.isStream && a.atRaw != nil && a.runner.isNewLeader(silentBeats*s.at.heartbeat)
-	if mayBeHeld && awaitNoConsumer(ctx, s, name) != nil {
+	if mayBeHeld && a.awaitNoConsumer(ctx, s, name) != nil {
 		return s.explain(errors.New("the queue has another consumer, which may be a former leader"))
 	}
 	if err := a.begin(ctx, func() (int64, error) {
@@ -137,7 +137,7 @@ func (o *pumped) watch(ctx context.Context, queue string, stop func()) error {
 		if consumers < 2 || o.a.kind != FederatedExchange {
 			shared = 0
 		} else if shared > 1 {
-			return o.sharedError(queue)
+			return o.sharedError(o.a.link, queue)
 		}
 		// AMQP does not tell a consumer that it is on standby. The sign is that messages are waiting but
 		// none arrives.

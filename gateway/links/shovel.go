@@ -149,6 +149,9 @@ func (a *attempt) collect(ctx context.Context, from side) error {
 	if err := a.requireOwnQueue(from); err != nil {
 		return err
 	}
+	if err := a.awaitNoConsumer(ctx, from, a.ownQueue()); err != nil {
+		return err
+	}
 	if err := ensureQueue(ctx, from, a.ownQueue(), a.from.arguments, false); err != nil {
 		return err
 	}

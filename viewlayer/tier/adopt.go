@@ -20,6 +20,9 @@ func (e *IncompleteError) Error() string {
 	return fmt.Sprintf("the bucket lacks %d of the %d objects that this broker needs", e.Missing, e.Of)
 }
 
+// ErrOwnerRuns means that the bucket's owner has written to it since this copy was restored.
+var ErrOwnerRuns = errors.New("the bucket's owner has run since this broker was restored")
+
 // needs holds the objects and packs that have live records, by name.
 type needs map[string]logstore.RemoteObject
 
@@ -65,7 +68,7 @@ const adoptionGap = 1_000_000
 // (Status.Spared).
 //
 // Without force, the error is an *IncompleteError if objects are missing, since the bucket may then
-// be the wrong one.
+// be the wrong one. It matches ErrOwnerRuns if this copy may be only a rehearsal.
 func (o *Owner) Adopt(ctx context.Context, force bool) error {
 	needed, err := findNeeds(ctx, o.store)
 	if err != nil {
@@ -103,6 +106,9 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 		r, err := o.loadRound()
 		if err != nil {
 			return r, err
+		}
+		if restored := o.opts.Restored; !force && !r.knows(m) && r.Time.Before(restored) && m.Time.After(restored) {
+			return r, fmt.Errorf("%w, most recently at %s in %s", ErrOwnerRuns, m.Time.UTC().Format(time.RFC3339), m.Home)
 		}
 		// A bucket replica's round can be so old that a copy of the log recognizes it.
 		if AwaitsAdoption(o.store) || o.isCopied(r) || !r.knows(m) || highest > r.Number {

@@ -7,11 +7,11 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 )
 
-// unadoptedKey exists in the log of a standby or of a superseded snapshot until Adopt. It is in the
+// unadoptedKey exists in the log of a standby or of a restored snapshot until Adopt. It is in the
 // log, so that it also applies on the nodes that copy the log.
 const unadoptedKey = "tier/unadopted"
 
-var errUnadopted = fmt.Errorf("%w: it was started from a standby or an earlier owner's snapshot", ErrNotOwner)
+var errUnadopted = fmt.Errorf("%w: it was started from a standby or a snapshot", ErrNotOwner)
 
 // RequireAdoption keeps a log from owning any bucket until Owner.Adopt has succeeded.
 func RequireAdoption(ctx context.Context, store *logstore.Store) error {

@@ -78,6 +78,8 @@ func adopt(p *httpcall.Parameters) action {
 		err := c.Stats.Tier.Owner.Adopt(c.Ctx, force)
 		if errtype.Is[*tier.IncompleteError](err) {
 			return nil, httpcall.Refuse(http.StatusConflict, "%v; check tier.url, or adopt it anyway with -force", err)
+		} else if errors.Is(err, tier.ErrOwnerRuns) {
+			return nil, httpcall.Refuse(http.StatusConflict, "%v; a rehearsal must not adopt the bucket. To replace that broker and discard its newer data, stop it and use -force", err)
 		}
 		if err == nil {
 			err = tiering.EndRetirement(c.Ctx, c.Store)
