@@ -140,7 +140,7 @@ func (q *Queue) takeDead(ctx context.Context, part int, d demand) error {
 	} else {
 		defer func() { *t = taker{} }() // free the read-ahead of a queue without consumers
 	}
-	if q.v.clustered && q.Consumers() > local {
+	if q.v.clustered && q.Consumers() > local && q.hasConsumersElsewhere() { // a leaving one is still counted
 		d.grace = graceAll
 	}
 	t.grants = t.grants[:0]

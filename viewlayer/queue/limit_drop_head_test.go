@@ -90,6 +90,33 @@ func TestNodesThatTrimAtOnceDropEachMessageOnce(t *testing.T) {
 	}
 }
 
+// The leaving consumer's key is still there during the last trim, but no message waits for it.
+func TestATemporaryQueueDeadLettersItsExcessBeforeItGoes(t *testing.T) {
+	t.Parallel()
+	for _, d := range []Declaration{{AutoDelete: true}, {Exclusive: true, Owner: "owner"}} {
+		c := newCrowd(t, "a")
+		a := c.nodes["a"]
+		a.declare("dead")
+		d.Namespace, d.Name, d.Arguments = "/", "q", table(lettersTo("dead", "x-max-length", 1)...)
+		_, err := a.v.Declare(t.Context(), d)
+		a.check(err)
+		q, err := a.v.Find("/", "q", d.Owner)
+		a.check(err)
+		consumer, err := q.Consume(t.Context(), Subscription{Holder: a.holder("h"), Sink: newSink(0)})
+		a.check(err)
+		a.v.OwnerLeaving("owner")
+		_, err = consumer.stop(t.Context())
+		a.check(err)
+		a.publish("q", "1", "2")
+		a.check(consumer.leave(t.Context()))
+		a.check(a.v.OwnerGone(t.Context(), "owner"))
+		c.passed(a)
+		if n := a.ready("dead"); n != 1 || a.v.exists(q.t) {
+			t.Errorf("auto-delete %v: %d dead letters, and the queue exists: %v", d.AutoDelete, n, a.v.exists(q.t))
+		}
+	}
+}
+
 func TestRejectPublishCountsWhatOtherNodesDid(t *testing.T) {
 	t.Parallel()
 	c := newCrowd(t, "a", "b")

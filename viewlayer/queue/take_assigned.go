@@ -86,7 +86,14 @@ func (q *Queue) wouldOvertake(r onappend.Claim[*Consumer], requeued *requeuedRec
 // messages.
 func (q *Queue) assignedClaimsYield() bool { return !q.hasConsumersElsewhere() }
 
-func (q *Queue) hasConsumersElsewhere() bool { return len(q.otherConsumingNodes()) > 0 }
+func (q *Queue) hasConsumersElsewhere() (some bool) {
+	q.v.store.Scan(ofTopic(consumerPrefix, q.t.ID), func(key string, _ []byte) bool {
+		_, o, err := parseConsumerKey(key)
+		some = err == nil && o.node != q.v.node
+		return !some
+	})
+	return some
+}
 
 // isLeaving reports whether the consumer is cancelled, or is about to be. The caller holds the
 // taking lock.
