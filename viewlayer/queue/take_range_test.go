@@ -112,6 +112,30 @@ func TestSlidingTakeDoesNotOvertakeWhatADropPassedOver(t *testing.T) {
 	}
 }
 
+// Node b reads the index only when a take does, as if its follower were always late.
+func TestCompetingWorkersOvertakeNoSkippedMessage(t *testing.T) {
+	t.Parallel()
+	w := newCrew(t)
+	w.ends["b"]()
+	b, q, getter := w.nodes["b"], w.first.find("q"), w.first.holder("getter")
+	for i, step := range []struct {
+		before func()
+		want   int64
+	}{
+		{func() { w.first.check(q.Drop(t.Context(), Position{Offset: 9})) }, 3},
+		{func() { w.first.get("q", getter) }, 5},
+		{func() { w.first.check(q.Drop(t.Context(), Position{Offset: 6})) }, 7},
+	} {
+		step.before()
+		w.passed(b)
+		b.find("q").prune(0)
+		w.giveCredit(1)
+		if w.expectShares(4+i, 1, 2+i, 1); w.latestOffsets()[1] != step.want {
+			t.Fatalf("the worker has got the offset %d before %d", w.latestOffsets()[1], step.want)
+		}
+	}
+}
+
 func TestSlidingTakeStopsBeforeAnExpiredMessage(t *testing.T) {
 	t.Parallel()
 	w := newWorkers(t, "x-message-ttl", 60_000)

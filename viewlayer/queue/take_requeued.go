@@ -33,9 +33,6 @@ func (q *Queue) takeRequeued(ctx context.Context, part int, d demand) (int, erro
 		q.mu.Lock()
 		spans, from := pick(int64(reach))
 		q.mu.Unlock()
-		if len(from) == 0 {
-			return 0, nil
-		}
 		putBack := func(rs []*requeuedRecord) {
 			q.mu.Lock()
 			for _, r := range rs {
@@ -43,9 +40,19 @@ func (q *Queue) takeRequeued(ctx context.Context, part int, d demand) (int, erro
 			}
 			q.mu.Unlock()
 		}
+		if isStale, err := q.skipped.catchUp(ctx, q); isStale {
+			if putBack(from); err != nil {
+				return 0, err
+			}
+			continue
+		}
+		if len(from) == 0 {
+			p.mayHaveSkipped = p.mayHaveSkipped && isHeld
+			return 0, nil
+		}
 		if there := q.v.alive(from); len(there) < len(from) {
 			putBack(there) // pick again without what other nodes took
-			q.readRequeuedForOrder(ctx, d, spans)
+			q.readRequeuedForOrder(ctx, d)
 			continue
 		}
 		if d.redeliveries || isHeld {
@@ -88,10 +95,10 @@ func (q *Queue) takeRequeued(ctx context.Context, part int, d demand) (int, erro
 				used = without(used, i) // another node took this record
 			}
 			putBack(used)
-			q.readRequeuedForOrder(ctx, d, spans)
 			if q.isRacing(live) {
 				return 0, errLostRace
 			}
+			q.readRequeuedForOrder(ctx, d)
 			continue
 		}
 		if err != nil {
@@ -108,24 +115,17 @@ func (q *Queue) takeRequeued(ctx context.Context, part int, d demand) (int, erro
 
 // readRequeuedForOrder reads the requeue records that another node wrote together with a cursor
 // change, because their messages may come first. It skips that for consumers that compete with
-// other nodes, which have no common order, unless the node has just lost a race for spans that
-// were never delivered: the rest of those must not be overtaken.
-func (q *Queue) readRequeuedForOrder(ctx context.Context, d demand, lost []claims.Span) {
+// other nodes, which have no common order for redeliveries.
+func (q *Queue) readRequeuedForOrder(ctx context.Context, d demand) {
 	v := q.v
 	if !v.clustered || d.want == 0 {
 		return
 	}
 	isGet := q.taker.grants[0].c == nil
-	if !isGet && len(leadingRedeliveries(lost)) == len(lost) && !q.rules().singleActive && q.Consumers() > int64(len(q.localConsumers())) {
+	if !isGet && !q.rules().singleActive && q.Consumers() > int64(len(q.localConsumers())) {
 		return
 	}
-	// A change is visible a moment before its records are in the local log. Follow reports an
-	// unreadable index, and the take's commit reports a failed disk.
-	_ = v.follower.readIndex()
-	if unwritten, _ := v.store.LiveBetween(v.index, v.follower.followed.Load(), maxOffset); unwritten > 0 {
-		_ = v.awaitReadable(ctx)
-		_ = v.follower.readIndex()
-	}
+	_ = v.follower.readUnwritten(ctx) // the take's commit reports a failed disk
 }
 
 // leadingRedeliveries returns the spans before the first whose messages were never delivered.
@@ -216,6 +216,7 @@ func (q *Queue) commitRequeued(ctx context.Context, part int, used []*requeuedRe
 			t.w.requeued(q, part, stays, q.v.now().UnixMilli())
 		}
 	}
+	txn.Do = q.skipped.appendFence(txn.Do, q, part, rest)
 	base, err := q.commitTake(ctx, txn, part, t.back.items, false)
 	for _, r := range rest {
 		r.rec += base
