@@ -7,7 +7,6 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/logtest"
-	"github.com/polylog-broker/polylog/logstore/seed"
 )
 
 func TestACleanSessionEndsInOneTransactionUnlessItMayGainKeys(t *testing.T) {
@@ -22,9 +21,6 @@ func TestACleanSessionEndsInOneTransactionUnlessItMayGainKeys(t *testing.T) {
 		"uncertain": {filter: "a/+", isLate: true, commits: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if name == "shared" {
-				seed.Soak(t) // some schedules need two more commits
-			}
 			synctest.Test(t, func(t *testing.T) {
 				c := newTestCluster(t, 3, nil)
 				order, device := c.order.(*logtest.Order), &client{t: t}
@@ -32,6 +28,7 @@ func TestACleanSessionEndsInOneTransactionUnlessItMayGainKeys(t *testing.T) {
 				device.s, _, err = c.nodes[1].Connect(Request{Namespace: "/", ClientID: "device", CleanStart: true, Sink: device})
 				must(t, err)
 				device.subscribe(Subscription{Filter: row.filter})
+				synctest.Wait() // a group lists its node for turns in the background
 				if row.isLate {
 					order.Delay()
 					go func() { synctest.Wait(); order.Cut() }()

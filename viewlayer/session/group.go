@@ -33,7 +33,9 @@ type group struct {
 	// immutable.
 	feeds atomic.Pointer[map[logstore.Shard]*feed]
 
-	members []member // View.mu guards it
+	// View.mu guards these fields.
+	members  []member
+	departed <-chan struct{} // closed once the last member's disconnection is stored; may be nil
 
 	// Only the group's goroutine uses these fields.
 	wildcards    *wildcardFeeds
@@ -173,6 +175,9 @@ func (v *View) leave(m member) {
 		delete(v.groups, g.id)
 		if len(v.groupsByHome[at]) == 0 {
 			delete(v.groupsByHome, at)
+		}
+		if m.s.closed {
+			g.departed = m.s.done
 		}
 		g.stop()
 	}

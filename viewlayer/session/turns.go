@@ -135,8 +135,15 @@ func (ts *turns) write(txn *logstore.Txn) {
 	txn.Do = append(txn.Do, logstore.Put(key, encode(&all)))
 }
 
-// leaveTurns takes the node off the list when its last member has gone.
+// leaveTurns takes the node off the list when its last member has gone. If no other node is
+// listed, it first waits for that member's disconnection, which may delete the whole group.
 func (g *group) leaveTurns() {
+	g.v.mu.RLock()
+	departed := g.departed
+	g.v.mu.RUnlock()
+	if ts := g.readTurns(); departed != nil && ts != nil && len(ts.others) == 0 {
+		<-departed
+	}
 	if ts := g.readTurns(); ts != nil && ts.own != nil {
 		txn := logstore.Txn{Wait: logstore.Relaxed}
 		ts.own = nil
