@@ -72,6 +72,20 @@ func leaveQueue(s *stand, autoDelete, exclusive bool) operation {
 	}
 }
 
+// callWithOwnQueue takes a round each to declare, consume, publish, claim and delete.
+func callWithOwnQueue(s *stand) operation {
+	ch := s.channel()
+	return timed(func() {
+		q, err := ch.QueueDeclare("", false, true, true, false, nil)
+		s.must(err)
+		replies, err := ch.Consume(q.Name, q.Name, true, false, false, false, nil)
+		s.must(err)
+		s.must(ch.Publish("", q.Name, false, false, amqp.Publishing{}))
+		<-replies
+		s.must(ch.Cancel(q.Name, false))
+	})
+}
+
 func subscribeClean(s *stand) operation {
 	device := client.ConnectPaho(s.T, s.node, &paho.Connect{ClientID: s.name, CleanStart: true})
 	return timed(func() {

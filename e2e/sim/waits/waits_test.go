@@ -54,6 +54,7 @@ var table = []struct {
 	{"cancelling an auto-delete queue", cancelAutoDelete, waits{1, 1}, waits{2, 3}, false},
 	{"the same, exclusive, after a reply", cancelAfterReply, waits{1, 1}, waits{2, 3}, false},
 	{"closing a connection after a reply", closeAfterReply, waits{1, 1}, waits{2, 3}, false},
+	{"a reply through a queue of its own", callWithOwnQueue, waits{2, 4}, waits{10, 14}, false},
 	{"an MQTT subscription", subscribeClean, waits{0, 1}, waits{2, 4}, false},
 	{"reconnecting a clean MQTT session", reconnectClean, waits{0, 2}, waits{4, 5}, true},
 }
