@@ -266,9 +266,14 @@ func (p *produced) noteOutcome() {
 // Begin implements publish.Sequence with the producer's state (KIP-98).
 func (p *produced) Begin(ctx context.Context, txn *logstore.Txn) (repeated bool, err error) {
 	c := p.call
-	var write logstore.Txn
-	if err := p.joinTransaction(ctx, &write); err != nil {
-		return false, err
+	var conditions []logstore.Condition
+	var ops []logstore.Op
+	if p.Batch.Transactional() {
+		var write logstore.Txn // it escapes, so other batches must not pay for it
+		if err := p.joinTransaction(ctx, &write); err != nil {
+			return false, err
+		}
+		conditions, ops = write.If, write.Do
 	}
 	d, err := c.judge(p, txn)
 	if (isGap(err) || errors.Is(err, errOvertakes)) && c.server.isClustered() {
@@ -284,7 +289,7 @@ func (p *produced) Begin(ctx context.Context, txn *logstore.Txn) (repeated bool,
 		return true, nil
 	}
 	p.begun, p.decision = txn, d
-	txn.If, txn.Do = append(append(txn.If, write.If...), d.Conditions...), append(append(txn.Do, write.Do...), d.Ops...)
+	txn.If, txn.Do = append(append(txn.If, conditions...), d.Conditions...), append(append(txn.Do, ops...), d.Ops...)
 	return false, nil
 }
 
@@ -294,9 +299,6 @@ func (p *produced) transactionalID() *string { return p.call.req.(*kmsg.ProduceR
 // batch to its producer's transaction.
 func (p *produced) joinTransaction(ctx context.Context, txn *logstore.Txn) error {
 	c, b := p.call, p.Batch
-	if !b.Transactional() {
-		return nil
-	}
 	from := c.producer(*p.transactionalID(), b.ProducerID(), b.ProducerEpoch())
 	transactions := c.server.opts.Transactions
 	if p.Topic.IsRouted() {

@@ -37,6 +37,8 @@ type produceWrite struct {
 	bytes    int
 	refusals bool // a batch has failed the checks
 	isQuick  bool // call.run charges the time of the commit
+
+	first [1]checkedProduce // the initial memory of requests
 }
 
 func newProduceWrite(r checkedProduce, isQuick bool) *produceWrite {
@@ -45,7 +47,9 @@ func newProduceWrite(r checkedProduce, isQuick bool) *produceWrite {
 		batches += len(r.req.Topics[i].Partitions)
 	}
 	bytes := len(r.call.frame) - r.call.directBytes(r.parts)/directFactor*(directFactor-1)
-	return &produceWrite{[]checkedProduce{r}, bytes + batches*bytesPerBatch, len(r.parts) < batches, isQuick}
+	w := &produceWrite{bytes: bytes + batches*bytesPerBatch, refusals: len(r.parts) < batches, isQuick: isQuick}
+	w.requests = append(w.first[:0], r)
+	return w
 }
 
 func (w *produceWrite) isAnswered() bool { return w.requests[0].req.Acks != 0 }

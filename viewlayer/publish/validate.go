@@ -18,9 +18,10 @@ func Validate(b record.Batch, limits record.Limits, withMemory func(bytes int, w
 	}
 	limit := min(usualExpansion*b.Len()+64<<10, record.DefaultDecompressedLimit)
 	for {
-		limits.Decompressed = limit
+		bounded := limits // changing limits would move it to the heap, for uncompressed batches too
+		bounded.Decompressed = limit
 		// While a buffer doubles, the old buffer is still in memory.
-		err := withMemory(limit+limit/2, func() error { return b.Validate(limits) })
+		err := withMemory(limit+limit/2, func() error { return b.Validate(bounded) })
 		if !errors.Is(err, record.ErrTooLarge) || limit == record.DefaultDecompressedLimit {
 			return err
 		}

@@ -23,7 +23,7 @@ func CheckProduce(body []byte, version int16) (arrayBytes int64, err error) {
 	}
 	r.Skip(2+4, "acks and timeout")
 	parts := int64(0)
-	for topics := r.arrayLen(flexible, "topics"); topics > 0 && r.err == nil; topics-- {
+	for topics := r.arrayLen(flexible, "the count of topics"); topics > 0 && r.err == nil; topics-- {
 		if version >= 13 {
 			r.Skip(16, "a topic id")
 		} else {
@@ -32,7 +32,7 @@ func CheckProduce(body []byte, version int16) (arrayBytes int64, err error) {
 		if parts++; parts > MaxProduceParts {
 			return 0, errParts
 		}
-		for partitions := r.arrayLen(flexible, "partitions"); partitions > 0 && r.err == nil; partitions-- {
+		for partitions := r.arrayLen(flexible, "the count of partitions"); partitions > 0 && r.err == nil; partitions-- {
 			r.Skip(4, "a partition")
 			r.skipBytes(flexible, "records")
 			if flexible {
@@ -56,12 +56,12 @@ func CheckProduce(body []byte, version int16) (arrayBytes int64, err error) {
 func (r *Reader) arrayLen(flexible bool, what string) int {
 	n := 0
 	if flexible {
-		n = int(r.Uvarint("the count of "+what)) - 1
+		n = int(r.Uvarint(what)) - 1
 	} else {
-		n = int(r.Int32("the count of " + what))
+		n = int(r.Int32(what))
 	}
 	if n < -1 || n > len(r.b) {
-		r.fail("invalid count of %d %s with %d bytes left", n, what, len(r.b))
+		r.fail("%s is %d, with %d bytes left", what, n, len(r.b))
 	}
 	return max(n, 0)
 }
