@@ -52,7 +52,7 @@ func (r *RabbitMQ) keepNewerDefinitions(ctx context.Context, file definitions) e
 			has, err := r.bridge.HasMigrated(ctx, vhost)
 			if has {
 				r.Definitions = false
-				r.Sayf("no definitions are imported, because -both has copied those of %s", vhostObject(vhost))
+				r.Sayf("no definitions are imported, because %s has migrated with -both; to import them anyway, run `polylog import forget` first", vhostObject(vhost))
 			}
 			return err
 		})
