@@ -40,14 +40,16 @@ func (q *Queue) takeRequeued(ctx context.Context, part int, d demand) (int, erro
 			}
 			q.mu.Unlock()
 		}
-		if isStale, err := q.skipped.catchUp(ctx, q); isStale {
-			if putBack(from); err != nil {
+		if fence, isNew := p.skipped.readFence(q); isNew { // an earlier record may be missing
+			putBack(from)
+			if err := q.v.follower.readUnwritten(ctx); err != nil {
 				return 0, err
 			}
+			p.skipped = skipped{fence: fence, mayRemain: true}
 			continue
 		}
 		if len(from) == 0 {
-			p.mayHaveSkipped = p.mayHaveSkipped && isHeld
+			p.skipped.mayRemain = p.skipped.mayRemain && isHeld
 			return 0, nil
 		}
 		if there := q.v.alive(from); len(there) < len(from) {
@@ -216,7 +218,9 @@ func (q *Queue) commitRequeued(ctx context.Context, part int, used []*requeuedRe
 			t.w.requeued(q, part, stays, q.v.now().UnixMilli())
 		}
 	}
-	txn.Do = q.skipped.appendFence(txn.Do, q, part, rest)
+	if q.parts[part].skipped.mayBeIn(rest) {
+		txn.Do = q.appendFence(txn.Do)
+	}
 	base, err := q.commitTake(ctx, txn, part, t.back.items, false)
 	for _, r := range rest {
 		r.rec += base

@@ -2,11 +2,7 @@ package queue
 
 import (
 	"bytes"
-	"context"
 	"slices"
-
-	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/viewlayer/queue/internal/claims"
 )
 
 // A withdrawal requeues the messages that it skips, and later messages must not overtake them.
@@ -15,36 +11,24 @@ import (
 // changes the queue's fence key, and a node takes nothing until it has read the index up to the
 // current fence.
 
-// skipped is what a node knows about a queue's skipped messages. The taking lock guards it.
+// skipped is what a node knows about a partition's skipped messages. The taking lock guards it.
 type skipped struct {
-	fence []byte // the index was last read while the fence key had this value
+	fence     []byte // the index was last read while the fence key had this value
+	mayRemain bool   // set from a change of the fence until no requeued message is left
 }
 
-// catchUp reads the index if the fence has changed, and reports whether it has. Call it after
-// picking requeue records, because an earlier one may then be missing.
-func (s *skipped) catchUp(ctx context.Context, q *Queue) (hasChanged bool, err error) {
+// readFence returns the fence key's value, and whether the index must be read for it.
+func (s *skipped) readFence(q *Queue) (fence []byte, isNew bool) {
 	if !q.v.clustered {
-		return false, nil
+		return nil, false
 	}
-	fence, _ := q.v.store.Get(q.fenceKey())
-	if bytes.Equal(fence, s.fence) {
-		return false, nil
-	}
-	if err = q.v.follower.readUnwritten(ctx); err == nil {
-		s.fence = fence
-		for i := range q.parts {
-			q.parts[i].mayHaveSkipped = true
-		}
-	}
-	return true, err
+	fence, _ = q.v.store.Get(q.fenceKey())
+	return fence, !bytes.Equal(fence, s.fence)
 }
 
-// appendFence changes the fence if the rest of a requeue record may hold skipped messages.
-func (*skipped) appendFence(ops []logstore.Op, q *Queue, part int, rest []*requeuedRecord) []logstore.Op {
-	isUndelivered := func(sp claims.Span) bool { return sp.Acquired == 0 }
-	hasUndelivered := func(r *requeuedRecord) bool { return slices.ContainsFunc(r.spans, isUndelivered) }
-	if q.parts[part].mayHaveSkipped && slices.ContainsFunc(rest, hasUndelivered) {
-		return q.appendFence(ops)
-	}
-	return ops
+// mayBeIn reports whether the requeue records may hold skipped messages.
+func (s *skipped) mayBeIn(records []*requeuedRecord) bool {
+	return s.mayRemain && slices.ContainsFunc(records, func(r *requeuedRecord) bool {
+		return len(leadingRedeliveries(r.spans)) < len(r.spans)
+	})
 }
