@@ -45,7 +45,8 @@ func Open(o Options) (*Logins, error) {
 	if table.Now == nil {
 		table.Now = time.Now
 	}
-	if c.Set()["users"] == "" && reflect.DeepEqual(c.Users, config.Default().Users) {
+	table.Anonymous.HasOnlyGuest = reflect.DeepEqual(c.Users, config.Default().Users)
+	if c.Set()["users"] == "" && table.Anonymous.HasOnlyGuest {
 		table.Guest = &access.User{Name: config.GuestUser, Tags: []string{access.TagAdministrator}, Hash: guestHash, Algorithm: RabbitSHA256}
 	} else {
 		for _, u := range c.Users {

@@ -104,6 +104,8 @@ func TestTheFirstLoginEndsAnonymousAccessUnlessItIsAllowed(t *testing.T) {
 	}
 	const users = "[{name: ann, password: pw}]"
 	expect(start(settings{"users": users}), "with users")
+	savedDefault := `[{name: guest, password: guest, vhosts: ["*"], loopback_only: true}]`
+	expect(start(settings{"users": savedDefault}), "with a copy of the default users", "kafka", "mqtt", "stomp")
 	expect(start(settings{"users": users, "mqtt.anonymous": "local", "stomp.anonymous": "auto"}), "with a setting", "mqtt")
 
 	b := start(settings{})

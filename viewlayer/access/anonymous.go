@@ -25,6 +25,8 @@ type AnonymousOptions struct {
 	AsGuest []string
 	// IsGuestPassword reports whether a user has that password. Only AsGuest needs it.
 	IsGuestPassword func(User) bool
+	// HasOnlyGuest is set if the configured users only repeat the default, which is no login.
+	HasOnlyGuest bool
 }
 
 // hadLoginsKey exists once the log has held a user or a grant, so that deleting the last one opens
@@ -84,7 +86,7 @@ func (t *Table) HasStoredLogins() (has bool) {
 }
 
 func (t *Table) hasLogins() bool {
-	return t.facts.stored || t.opts.Guest == nil || t.opts.HasTokens || t.opts.Backends != nil
+	return t.facts.stored || t.opts.Guest == nil && !t.opts.Anonymous.HasOnlyGuest || t.opts.HasTokens || t.opts.Backends != nil
 }
 
 // keepsAnonymous reports whether logins leave a protocol's anonymous clients as they are. The empty
