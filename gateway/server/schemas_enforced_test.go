@@ -24,6 +24,7 @@ import (
 	"github.com/polylog-broker/polylog/gateway/management/confluent"
 	"github.com/polylog-broker/polylog/gateway/management/polylog"
 	"github.com/polylog-broker/polylog/logstore/seed"
+	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -414,5 +415,26 @@ func TestRecordsAreShownByTheirSchema(t *testing.T) {
 	b.must(b.produce(&kgo.Record{Topic: "mixed", Key: []byte{0, 0, 0, 0, byte(count.ID), 6}, Value: []byte{0, 0, 0, 0, byte(money.ID), 0, 8, 5}}))
 	if m := b.messages("mixed", 1)[0]; m.KeyDecoded == nil || m.Decoded == nil || m.KeyDecoded.JSON != `{"n":3}` || m.Decoded.JSON != `{"cents":"5"}` {
 		t.Errorf("the record is shown as %+v and %+v", m.KeyDecoded, m.Decoded)
+	}
+}
+
+func TestWhoClaimsTheDivertTopicsNameReadsNothing(t *testing.T) {
+	b := launchStrict(t, amqp091.Table{})
+	b.manage("PUT", "users/ann", `{"password":"ann","tags":""}`)
+	b.manage("PUT", "permissions/%2F/ann", `{"configure":"","write":"","read":"-"}`)
+	b.declare("strict-invalid", amqp091.Table{"x-dead-letter-exchange": "amq.fanout"})
+	strict, err := b.views.topics.Find("/", "strict")
+	b.must(err)
+	if why := b.whyNoDiversion(strict); !strings.Contains(why, "dead-letter exchange") {
+		t.Errorf("a target that passes messages on is reported with %q", why)
+	}
+	b.manage("DELETE", "queues/%2F/strict-invalid", "")
+	b.declare("strict-invalid", nil)
+	b.must(b.send10(amqp10.SenderSettleModeSettled, misfit("settled")))
+	b.wantBodies("strict-invalid", misfit("settled"))
+	b.manage("DELETE", "polylog/topics/%2F/strict", "")
+	p := b.views.logins.Table().Principal(access.Identity{Name: "ann"}, "/", "")
+	if p.May(access.Read, access.FindQueue(b.views.topics, "/", "strict-invalid")) {
+		t.Error("the topic's deletion has opened its diverted messages")
 	}
 }

@@ -152,8 +152,8 @@ func (g *Gateway) whyNoDiversion(t *topic.Topic) string {
 		return ""
 	}
 	target, err := g.views.topics.Find(t.Namespace, rule.Aside)
-	if err != nil || target.WhyNoViolations() == "" { // the first invalid message creates a missing target
+	if err != nil || rule.WhyNoDiversion(target) == "" { // the first invalid message creates a missing target
 		return ""
 	}
-	return fmt.Sprintf("its target %q %s", rule.Aside, target.WhyNoViolations())
+	return fmt.Sprintf("its target %q %s", rule.Aside, rule.WhyNoDiversion(target))
 }

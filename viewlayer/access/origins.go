@@ -1,6 +1,10 @@
 package access
 
-import "github.com/polylog-broker/polylog/viewlayer/topic"
+import (
+	"strings"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
 
 // A pairing creates topics that hold an exchange's messages, under names that a user's patterns may
 // match by accident. Reading such a topic is therefore checked like the binding that fills it,
@@ -37,20 +41,27 @@ func (p *Principal) hiddenOrigin(r Resource, mode ifUnknown) (*Origin, error) {
 	return nil, nil
 }
 
-// needsDivertSource reports whether reading the resource needs Read on r.divertedFrom.
-func (p *Principal) needsDivertSource(r Resource) bool {
-	return r.divertedFrom != nil && p.table != nil && p.judgeACLs(p.current(), r).byName&Read == 0
+// divertSource returns the topic whose invalid messages r holds, if reading r needs Read on it.
+func (p *Principal) divertSource(r Resource) (source Resource, isNeeded bool) {
+	switch {
+	case !r.isDiverted || p.table == nil || p.judgeACLs(p.current(), r).byName&Read != 0:
+		return Resource{}, false
+	case r.divertedFrom == nil:
+		return TopicNamed(strings.TrimSuffix(r.Name, topic.DivertSuffix)), true
+	}
+	return Topic(r.divertedFrom), true
 }
 
 func (p *Principal) mayReadOrigins(r Resource) bool {
 	hidden, _ := p.hiddenOrigin(r, p.onMay)
-	return hidden == nil && (!p.needsDivertSource(r) || p.May(Read, Topic(r.divertedFrom)))
+	source, isNeeded := p.divertSource(r)
+	return hidden == nil && (!isNeeded || p.May(Read, source))
 }
 
 // allowOrigins refuses a topic that holds keys which the principal may not read.
 func (p *Principal) allowOrigins(r Resource) error {
-	if p.needsDivertSource(r) {
-		if err := p.Allow(Read, Topic(r.divertedFrom)); err != nil {
+	if source, isNeeded := p.divertSource(r); isNeeded {
+		if err := p.Allow(Read, source); err != nil {
 			return err
 		}
 	}

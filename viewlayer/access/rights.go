@@ -78,16 +78,17 @@ type Resource struct {
 	id           topic.ID     // of an existing topic that is no queue, and so may have origins
 	divertedFrom *topic.Topic // see topic.Topic.DivertedFrom
 
-	queue, mqtt, internal, undelivered, feed, captures bool
+	queue, mqtt, internal, undelivered, feed, captures, isDiverted bool
 }
 
 // Topic returns the resource of a topic or queue that exists.
 func Topic(t *topic.Topic) Resource {
 	declaredByAMQP := t.IsQueue() || t.MovedTo != "" || t.Arguments != nil || t.IsDeletedQueue()
 	r := Resource{
-		Kind: KindTopic, Name: t.Name, queue: declaredByAMQP, mqtt: t.IsMQTT(), divertedFrom: t.DivertedFrom(),
+		Kind: KindTopic, Name: t.Name, queue: declaredByAMQP, mqtt: t.IsMQTT(),
 		internal: t.Internal, undelivered: t.Undelivered, feed: feed.IsName(t.Name), captures: t.Captures(),
 	}
+	r.divertedFrom, r.isDiverted = t.DivertedFrom()
 	if !t.IsDeclared() {
 		r.id = t.ID
 	}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"strconv"
 	"strings"
+
+	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
 // Names of the settings that validate a topic's records against a schema.
@@ -22,7 +24,6 @@ const (
 
 	topicNameStrategy = "io.confluent.kafka.serializers.subject.TopicNameStrategy"
 	divertPrefix      = "divert:"
-	divertSuffix      = "-invalid"
 )
 
 var strategies = Values{String, topicNameStrategy + ", because a topic has one subject", func(v string) (string, bool) {
@@ -104,7 +105,7 @@ func (t *Topic) readSchemaRule() *SchemaRule {
 	target := DivertTarget(t.Config)
 	r := &SchemaRule{
 		Payloads: validation == "payload", Stamps: t.Config[ConfigSchemaStamp] == "true",
-		Counts: invalid == "count", Refuses: invalid == "refuse", Diverts: target != "", Aside: cmp.Or(target, t.Name+divertSuffix),
+		Counts: invalid == "count", Refuses: invalid == "refuse", Diverts: target != "", Aside: cmp.Or(target, t.Name+DivertSuffix),
 	}
 	r.Version, _ = strconv.Atoi(t.Config[ConfigSchemaVersion]) // latest becomes 0
 	r.IgnoresFormats = t.Config[ConfigSchemaFormats] == "false"
@@ -120,16 +121,32 @@ func (t *Topic) readSchemaRule() *SchemaRule {
 // SchemaRule returns the rule of the topic's latest version, or nil if its records are not checked.
 func (t *Topic) SchemaRule() *SchemaRule { return t.Latest().schema }
 
-// DivertedFrom returns the topic whose invalid messages go to t only because of t's name, or nil.
-func (t *Topic) DivertedFrom() *Topic {
-	name, isNamed := strings.CutSuffix(t.Name, divertSuffix)
+// DivertSuffix follows a topic's name in that of the default target for its invalid messages.
+const DivertSuffix = "-invalid"
+
+// DivertedFrom reports whether t gets or has got another topic's invalid messages only because of
+// its name. Such a topic is closed to MQTT from its first diverted message on. from is nil if the
+// other topic was deleted.
+func (t *Topic) DivertedFrom() (from *Topic, is bool) {
+	name, isNamed := strings.CutSuffix(t.Name, DivertSuffix)
 	if !isNamed || t.Catalog() == nil {
-		return nil
+		return nil, false
 	}
-	if from, err := t.Catalog().Find(t.Namespace, name); err == nil && from.schema != nil && !from.schema.Diverts {
-		return from
+	from, _ = t.Catalog().Find(t.Namespace, name) // without the topic, its name decides
+	if from != nil && from.schema != nil && from.schema.Aside == t.Name {
+		return from, !from.schema.Diverts
 	}
-	return nil
+	return from, t.Config[ConfigMQTT] == "false"
+}
+
+// WhyNoDiversion says why the rule's invalid messages cannot go to its target, or returns "".
+// Unless a reader has chosen that target, its owner must not pass the messages on.
+func (r *SchemaRule) WhyNoDiversion(target *Topic) string {
+	arguments, _, _ := message.ParseTable(target.Arguments) // a topic has none
+	if _, hasExchange := arguments.Get("x-dead-letter-exchange"); !r.Diverts && (hasExchange || target.IsRouted()) {
+		return "has a dead-letter exchange or " + ConfigRouteExchange
+	}
+	return target.WhyNoViolations()
 }
 
 // Contents are the parts of a record that schemas apply to.
