@@ -71,7 +71,7 @@ func (g *graph) feeders(t *topic.Topic) map[string][]string {
 const probesMax, differencesMax = 1000, 10
 
 // CompareBindings warns of messages that queues and their event topics would not get equally. If
-// a message would reach two of the topics, overlap is the warning about it.
+// a message would reach two of the topics, overlap says which.
 func (r *Router) CompareBindings(queues, topics []*topic.Topic) (warnings []string, overlap string) {
 	namespace := queues[0].Namespace
 	to := &Route{isProbe: true, Publisher: access.Unrestricted("", namespace)}
@@ -94,7 +94,7 @@ func (r *Router) CompareBindings(queues, topics []*topic.Topic) (warnings []stri
 				continue // the binding depends on more than the key
 			}
 			if difference, isTwice := to.compare(queues, topics); difference != "" {
-				warning := fmt.Sprintf("messages published to exchange %q with key %q %s", b.Source, b.Key, difference)
+				warning := describeMessages(b.Source, keyPattern(b.Key), difference)
 				if isTwice {
 					overlap = warning
 				}
@@ -104,7 +104,41 @@ func (r *Router) CompareBindings(queues, topics []*topic.Topic) (warnings []stri
 			}
 		}
 	}
+	if overlap == "" {
+		if overlap = r.overlapOfKeys(topics); overlap != "" {
+			warnings = append(warnings, overlap)
+		}
+	}
 	return warnings, overlap
+}
+
+func describeMessages(exchange string, keys keyPattern, fate string) string {
+	return fmt.Sprintf("messages published to exchange %q with key %q %s", exchange, keys, fate)
+}
+
+func reachBoth(a, b string) string {
+	return fmt.Sprintf("reach both %q and %q, so the group gets them twice", a, b)
+}
+
+// overlapOfKeys finds two topics whose bindings share a key that neither binding spells out.
+func (r *Router) overlapOfKeys(topics []*topic.Topic) string {
+	type route struct {
+		keys keyPattern
+		to   *topic.Topic
+	}
+	s, earlier := detourSearch{graph: r.graphOf(topics[0].Namespace)}, map[*exchange][]route{}
+	for _, t := range topics {
+		entrances, _ := s.entrances(t, nil)
+		for _, e := range slices.DeleteFunc(entrances, func(e entrance) bool { return !e.always }) {
+			for _, other := range earlier[e.exchange] {
+				if other.to != t && s.step() && other.keys.overlaps(e.keys) {
+					return describeMessages(e.exchange.Name, e.keys.narrow(other.keys), reachBoth(other.to.Name, t.Name))
+				}
+			}
+			earlier[e.exchange] = append(earlier[e.exchange], route{e.keys, t})
+		}
+	}
+	return ""
 }
 
 // probesOf returns the bindings whose keys CompareBindings tries. A topic that routes by partition
@@ -136,7 +170,7 @@ func (to *Route) compare(queues, topics []*topic.Topic) (difference string, isTw
 	case len(reached) == 0:
 		return "can miss all listed topics; those stay with the queue's consumers", false
 	case len(reached) > 1:
-		return fmt.Sprintf("reach both %q and %q, so the group gets them twice", reached[0], reached[1]), true
+		return reachBoth(reached[0], reached[1]), true
 	case !slices.ContainsFunc(queues, func(q *topic.Topic) bool { return includes(to.Queues, q) }):
 		return fmt.Sprintf("can reach %q without reaching the queue, so the group gets more than the queue did", reached[0]), false
 	}

@@ -256,4 +256,14 @@ func TestCutoverToOverlappingTopicsNeedsForce(t *testing.T) {
 		both.Force = true
 		s.check(s.cutOver(both))
 	})
+	for _, source := range []string{"amq.topic", "behind"} {
+		cutoverTest(t, func(s movingStand) {
+			s.addExchange("behind", exchange.Topic)
+			s.chainExchanges("amq.topic", "behind", "#")
+			s.createAs(topic.ImplicitKafka, "twin", 1)
+			s.bindKeys("amq.topic", "a", "order.*")
+			s.bindKeys(source, "twin", "*.paid")
+			s.expectRefusal(s.cutOver(Cutover{Move: toTopicA.Move, Topics: []string{"a", "twin"}}), "gets them twice")
+		})
+	}
 }
