@@ -74,7 +74,7 @@ func TestKafkaTopicIsReadAsAStream(t *testing.T) {
 	}
 }
 
-func TestConsumersOfATopicThatTheyDeclaredAsAStreamDoNotCompete(t *testing.T) {
+func TestConsumersOfATopicThatIsDeclaredAsAStreamDoNotCompete(t *testing.T) {
 	t.Parallel()
 	harness.SimulateCluster(t)
 	b := startSTOMP(t)
@@ -82,9 +82,11 @@ func TestConsumersOfATopicThatTheyDeclaredAsAStreamDoNotCompete(t *testing.T) {
 	producer := client.Kafka(t, b, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	client.Produce(t, producer, client.Record("events", 0, "old"))
 	var consumers []<-chan amqp.Delivery
-	for range 2 {
+	for i := range 3 {
 		ch := client.OpenChannel(t, client.DialAMQP(t, b))
-		client.Declare(t, ch, "events", amqp.Table{"x-queue-type": "stream"})
+		if i == 0 { // the others rely on this declaration
+			client.Declare(t, ch, "events", amqp.Table{"x-queue-type": "stream"})
+		}
 		must(t, ch.Qos(10, 0, false))
 		ds, err := ch.Consume("events", "", false, false, false, false, amqp.Table{"x-other": 1})
 		must(t, err)
@@ -99,12 +101,35 @@ func TestConsumersOfATopicThatTheyDeclaredAsAStreamDoNotCompete(t *testing.T) {
 			t.Errorf("a consumer gets %q", d.Body)
 		}
 	}
-	worker := client.OpenChannel(t, client.DialAMQP(t, b)) // another connection still takes the messages
+	worker := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, worker, "events", nil)
 	jobs, err := worker.Consume("events", "", false, false, false, false, nil)
 	must(t, err)
 	if a, b := client.Next(t, jobs), client.Next(t, jobs); string(a.Body) != "old" && string(b.Body) != "old" {
 		t.Errorf("a worker gets %q and %q", a.Body, b.Body)
 	}
+}
+
+func TestAStreamsDeclarationLeavesATopicsWorkersAlone(t *testing.T) {
+	t.Parallel()
+	harness.SimulateCluster(t)
+	b := harness.Start(t, harness.Options{})
+	client.CreateTopic(t, b, "jobs", 1)
+	producer := client.Kafka(t, b)
+	client.Produce(t, producer, client.Record("jobs", 0, "first"), client.Record("jobs", 0, "second"))
+	worker := client.OpenChannel(t, client.DialAMQP(t, b))
+	must(t, client.Get(t, worker, "jobs").Ack(false))
+	must(t, worker.Close())
+	reader := client.OpenChannel(t, client.DialAMQP(t, b))
+	client.Declare(t, reader, "jobs", amqp.Table{"x-queue-type": "stream"})
+	must(t, reader.Qos(10, 0, false))
+	read, err := reader.Consume("jobs", "", false, false, false, false, nil)
+	must(t, err)
+	client.Produce(t, producer, client.Record("jobs", 0, "third"))
+	if d := client.Next(t, read); string(d.Body) != "third" {
+		t.Errorf("the stream's reader gets %q", d.Body)
+	}
+	client.ExpectConsumed(t, client.DialAMQP(t, b), "jobs", []string{"second", "third"})
 }
 
 func TestStreamsSurviveAKillAndKeepToTheirRetention(t *testing.T) {

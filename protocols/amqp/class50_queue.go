@@ -105,7 +105,7 @@ func (ch *channel) declare(m *wire.QueueDeclare) error {
 	}
 	d := queue.Declaration{
 		Namespace: c.vhost, Name: string(m.Queue), Passive: m.Passive, Durable: m.Durable,
-		Exclusive: m.Exclusive, AutoDelete: m.AutoDelete, Arguments: args.Clone(), Owner: c.owner, Streams: &c.streams,
+		Exclusive: m.Exclusive, AutoDelete: m.AutoDelete, Arguments: args.Clone(), Owner: c.owner, Topics: &c.declared,
 	}
 	if d.Name == "" && m.Passive {
 		if d.Name, err = ch.queueName(nil); err != nil {

@@ -45,7 +45,7 @@ func (ch *channel) consume(m *wire.BasicConsume) error {
 	if err != nil {
 		return cmp.Or(c.s.o.Queues.Allow(c.Rights(), access.Read, name), err)
 	}
-	if args, err = c.streams.Arguments(q, args); err != nil {
+	if args, err = c.declared.Arguments(q, args); err != nil {
 		return err
 	}
 	to := &consumer{ch: ch, tag: []byte(tag), origin: originOf(q), source: q}

@@ -49,7 +49,7 @@ type connection struct {
 	channels map[uint16]*channel // changed only through show
 	last     *channel            // the channel of the last frame
 	hasOwn   bool                // the connection has declared an exclusive queue
-	streams  queue.DeclaredStreams
+	declared queue.DeclaredTopics
 
 	// provisional means that a published message may still be routed again.
 	provisional bool

@@ -47,7 +47,7 @@ type connection struct {
 	sessions  map[uint16]*session // changed only through show
 	last      *session            // the session of the last frame
 	hasOwn    bool                // the connection has declared an exclusive queue
-	streams   queue.DeclaredStreams
+	declared  queue.DeclaredTopics
 	trusts    bool        // the client has sent a pre-settled message
 	uncertain *wire.Error // why the client's outcomes may not be on disk
 

@@ -108,7 +108,7 @@ func (l *link) consume(a *wire.Attach, sel selection) (*consumer, error) {
 			return nil, err
 		}
 	}
-	if sel.arguments, err = c.streams.Arguments(q, sel.arguments); err != nil {
+	if sel.arguments, err = c.declared.Arguments(q, sel.arguments); err != nil {
 		return nil, err
 	}
 	to := newConsumer(l, q, a)

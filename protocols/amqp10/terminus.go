@@ -24,7 +24,7 @@ func drawName(prefix string) string {
 
 // declare declares a queue in the connection's vhost, if the client has the permission.
 func (c *connection) declare(d queue.Declaration) (queue.Status, error) {
-	d.Namespace, d.Owner, d.Streams = c.vhost, c.owner, &c.streams
+	d.Namespace, d.Owner, d.Topics = c.vhost, c.owner, &c.declared
 	if err := c.srv.o.Queues.AllowDeclare(c.Rights(), &d); err != nil {
 		return queue.Status{}, err
 	}

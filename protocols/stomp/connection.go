@@ -40,7 +40,7 @@ type connection struct {
 	settler   amqpconn.Settler
 	sending   *sending // nil until the first SEND
 	hasOwn    bool     // the connection has declared an exclusive queue
-	streams   queue.DeclaredStreams
+	declared  queue.DeclaredTopics
 
 	autoDeleted  recentNames // auto-delete queues that the connection has used, which a SEND must not recreate
 	lastRejected time.Time   // when a rejected frame was last logged

@@ -307,7 +307,7 @@ func (c *connection) consume(req *request, name string) (*subscription, error) {
 	if err != nil {
 		return nil, cmp.Or(queues.Allow(c.Rights(), access.Read, name), err)
 	}
-	if req.arguments, err = c.streams.Arguments(q, req.arguments); err != nil {
+	if req.arguments, err = c.declared.Arguments(q, req.arguments); err != nil {
 		return nil, err
 	}
 	sub := c.newSubscription(req, q)

@@ -82,34 +82,3 @@ func (d *Declaration) matchesAsStream(t *topic.Topic) error {
 	}
 	return nil
 }
-
-// takesForStream reports whether d declares a stream with the name of a Kafka or MQTT topic.
-func (d *Declaration) takesForStream(t *topic.Topic) bool {
-	return !t.IsQueue() && t.Arguments == nil && declaresStream(d.Arguments)
-}
-
-// DeclaredStreams holds the Kafka and MQTT topics that one connection has declared as streams. Such
-// a topic stays as it is, because other connections may be its workers. The connection's reader
-// owns the value.
-type DeclaredStreams struct{ ids map[string]topic.ID }
-
-func (s *DeclaredStreams) note(t *topic.Topic) {
-	if s.ids == nil {
-		s.ids = map[string]topic.ID{}
-	}
-	s.ids[t.Name] = t.ID
-}
-
-// Arguments returns the arguments with which the connection consumes from q. If it has declared q
-// as a stream, they name a start, so that its consumer does not compete with others.
-func (s *DeclaredStreams) Arguments(q *Queue, given message.Table) (message.Table, error) {
-	if s.ids[q.t.Name] != q.t.ID || q.Streams(given) {
-		return given, nil
-	}
-	var b message.TableBuilder
-	for it := given.Fields(); it.Next(); {
-		b.Value(string(it.Field().Name), it.Field().Value)
-	}
-	b.Text(argStreamOffset, "next")
-	return b.Table()
-}

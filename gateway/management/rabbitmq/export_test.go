@@ -32,7 +32,7 @@ var (
 	// These hold messages, positions and other state, or follow from the settings.
 	statePrefixes = strings.Fields(`manifest/ deal/ cluster/ k/ cleanup/ fetched/ import/ searched/ bcc/ published/ q/ b/ c/ d/ e/ n/ u/ x/
 		annotated/ fence/ managed/ parked/ recall/ redeclared/ replay/ retry/ rotation/ share/ share-began/ share-closing/ share-dead/ share-id/
-		stalled/ ticket/ undelivered/ undelivered-from/ used/ workers/ delay/inbox delay/bucket/ delay/clock delay/held/ delay/overdue dedup/ p/
+		stalled/ streamed/ ticket/ undelivered/ undelivered-from/ used/ workers/ delay/inbox delay/bucket/ delay/clock delay/held/ delay/overdue dedup/ p/
 		txn/i/ txn/m/ txn/restored txn/w/ gap/ txn/a/ txn/f/ txn/k/ txn/o/ cutover/ epoch/ m/ kafka/needs-login policy-due/ schema-floor tier/
 		switchover/ feed/ moves/ gateway/`)
 	// These routes change state, or write what another route writes too.

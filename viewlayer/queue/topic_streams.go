@@ -1,0 +1,76 @@
+package queue
+
+import (
+	"context"
+
+	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/logstore/revision"
+	"github.com/polylog-broker/polylog/viewlayer/message"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// A Kafka or MQTT topic accepts the declaration of a queue and that of a stream, and stays a topic.
+// A consumer gets the kind that its connection has declared last. Without a declaration, it reads a
+// stream if one was declared while the topic had no workers. A key records that.
+
+const streamedPrefix = "streamed/"
+
+// isPlainTopic reports whether no declaration has decided how t is consumed.
+func isPlainTopic(t *topic.Topic) bool { return !t.IsQueue() && t.Arguments == nil }
+
+// DeclaredTopics holds the Kafka and MQTT topics that one connection has declared. The connection's
+// reader owns the value.
+type DeclaredTopics struct{ byName map[string]declaredTopic }
+
+type declaredTopic struct {
+	id       topic.ID
+	isStream bool
+}
+
+// note records a declaration that has matched t. A caller without a connection has a nil s.
+func (s *DeclaredTopics) note(ctx context.Context, v *View, d *Declaration, t *topic.Topic) error {
+	if !isPlainTopic(t) {
+		return nil
+	}
+	isStream := declaresStream(d.Arguments)
+	if s != nil {
+		if s.byName == nil {
+			s.byName = map[string]declaredTopic{}
+		}
+		s.byName[t.Name] = declaredTopic{t.ID, isStream}
+	}
+	key := ofTopic(streamedPrefix, t.ID)
+	if _, exists := v.store.Get(key); exists || !isStream || t.IsReadOnly() || !v.store.AllHaveRevision(revision.DeclaredStreams) {
+		return nil
+	}
+	if has, err := WorkersOfTopics(v).exist(t); has || err != nil {
+		return err
+	}
+	_, err := v.store.Commit(ctx, logstore.Txn{
+		If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{logstore.Put(key, []byte{1})},
+		FreesSpace: true, // a redeclaration must work on a full disk
+	})
+	return err
+}
+
+// Arguments returns the arguments with which the connection consumes from q. For a topic that it
+// reads as a stream, they name a start.
+func (s *DeclaredTopics) Arguments(q *Queue, given message.Table) (message.Table, error) {
+	t := q.Topic()
+	if !isPlainTopic(t) || q.Streams(given) {
+		return given, nil
+	}
+	own := s.byName[t.Name]
+	if own.id != t.ID {
+		_, own.isStream = q.v.store.Get(ofTopic(streamedPrefix, t.ID))
+	}
+	if !own.isStream {
+		return given, nil
+	}
+	var b message.TableBuilder
+	for it := given.Fields(); it.Next(); {
+		b.Value(string(it.Field().Name), it.Field().Value)
+	}
+	b.Text(argStreamOffset, "next")
+	return b.Table()
+}
