@@ -80,7 +80,7 @@ func (c *connection) declare(d queue.Declaration) error {
 // declareWithin is like declare, but may be called from any goroutine. The reader must already have
 // set hasOwn.
 func (c *connection) declareWithin(ctx context.Context, d queue.Declaration) error {
-	d.Namespace, d.Owner, d.Topics = c.vhost, c.owner(), &c.declared
+	d.Namespace, d.Owner = c.vhost, c.owner()
 	if err := c.s.o.Queues.AllowDeclare(c.Rights(), &d); err != nil {
 		return err
 	}

@@ -209,7 +209,7 @@ func (c *connection) open(f *wire.Frame, req *request) (*subscription, error) {
 // refuse the consumer, so that a refusal leaves no queue behind.
 func (c *connection) declareAndConsume(req *request, d queue.Declaration) (*subscription, error) {
 	queues := c.s.o.Queues
-	d.Namespace = c.vhost
+	d.Namespace, d.Topics = c.vhost, &c.declared
 	if err := queues.AllowDeclare(c.Rights(), &d); err != nil {
 		return nil, err
 	}
