@@ -101,8 +101,8 @@ func TestConsumersOfATopicThatIsDeclaredAsAStreamDoNotCompete(t *testing.T) {
 			t.Errorf("a consumer gets %q", d.Body)
 		}
 	}
+	client.Declare(t, client.OpenChannel(t, client.DialAMQP(t, b)), "events", nil)
 	worker := client.OpenChannel(t, client.DialAMQP(t, b))
-	client.Declare(t, worker, "events", nil)
 	jobs, err := worker.Consume("events", "", false, false, false, false, nil)
 	must(t, err)
 	if a, b := client.Next(t, jobs), client.Next(t, jobs); string(a.Body) != "old" && string(b.Body) != "old" {

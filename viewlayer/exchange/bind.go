@@ -63,7 +63,7 @@ func (r *Router) Bind(ctx context.Context, b Binding) (err error) {
 			Do: []logstore.Op{logstore.Put(key, raw), r.restamp(stampPrefix + source.id)},
 		}
 		if source.competes() {
-			r.keepCutoverRoutes(&txn)
+			r.keepCutoverRoutes(&txn, b.Namespace)
 		}
 		return r.auditBinding(ctx, "bind", &b, r.commit(ctx, txn))
 	})

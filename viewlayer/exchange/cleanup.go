@@ -28,7 +28,7 @@ func (r *Router) delete(ctx context.Context, x *exchange, only ...logstore.Condi
 		FreesSpace: true,
 	}
 	r.deletingExchange(&txn, x)
-	r.keepCutoverRoutes(&txn)
+	r.keepCutoverRoutes(&txn, x.Namespace)
 	err := r.commit(ctx, txn)
 	x.audit(ctx, "delete", nil, err)
 	if err != nil {
@@ -61,9 +61,7 @@ func (r *Router) removeBindings(ctx context.Context, keys []string, only ...logs
 			source, _ := bindingEnds(key)
 			sources[source] = true
 		}
-		if slices.ContainsFunc(chunk, r.mayLeadToCutover) {
-			r.keepCutoverRoutes(&txn)
-		}
+		r.keepRoutesOver(&txn, chunk)
 		if err := r.commit(ctx, txn); err != nil {
 			return err
 		}

@@ -10,10 +10,13 @@ import (
 // exists. A cutover stores the routes with which it begins. A route that is added later is stored
 // by the transaction that may take it away again.
 
-// keepCutoverRoutes adds to txn that every cutover remembers its queue's present routes.
-func (r *Router) keepCutoverRoutes(txn *logstore.Txn) {
-	graphs := map[string]*graph{}
+// keepCutoverRoutes adds to txn that each cutover of a vhost remembers its queue's present routes.
+func (r *Router) keepCutoverRoutes(txn *logstore.Txn, vhost string) {
+	var g *graph
 	for _, q := range cutover.All(r.store) {
+		if q.Vhost != vhost {
+			continue
+		}
 		state, unchanged, _ := q.Load(r.store) // a rollback refuses an unreadable state
 		queue, err := r.topics.FindID(q.ID)
 		if state == nil || err != nil {
@@ -25,23 +28,29 @@ func (r *Router) keepCutoverRoutes(txn *logstore.Txn) {
 				topics = append(topics, t)
 			}
 		}
-		if graphs[q.Vhost] == nil {
-			graphs[q.Vhost] = r.graphOf(q.Vhost)
+		if g == nil {
+			g = r.graphOf(vhost)
 		}
-		if state.AddRoutes(graphs[q.Vhost].routesTo(queue, topics)) {
+		if state.AddRoutes(g.routesTo(queue, topics)) {
 			txn.If, txn.Do = append(txn.If, unchanged), append(txn.Do, q.Put(state))
 		}
 	}
 }
 
-// mayLeadToCutover reports whether a binding's destination is an exchange or a cut-over queue. It
-// keeps the removal of other queues' bindings cheap.
-func (r *Router) mayLeadToCutover(key string) bool {
-	_, id := bindingEnds(key)
-	if t, err := r.topics.FindID(topic.ID([]byte(id))); err == nil {
-		return cutover.Queue{Vhost: t.Namespace, ID: t.ID}.Exists(r.store)
+// keepRoutesOver is keepCutoverRoutes for the removal of one vhost's bindings. It does nothing
+// unless one of them leads to an exchange or a cut-over queue, which keeps temporary queues cheap.
+func (r *Router) keepRoutesOver(txn *logstore.Txn, keys []string) {
+	for _, key := range keys {
+		_, id := bindingEnds(key)
+		if x := r.table.Load().byID.get(id); x != nil {
+			r.keepCutoverRoutes(txn, x.Namespace)
+			return
+		}
+		if t, err := r.topics.FindID(topic.ID([]byte(id))); err == nil && (cutover.Queue{Vhost: t.Namespace, ID: t.ID}).Exists(r.store) {
+			r.keepCutoverRoutes(txn, t.Namespace)
+			return
+		}
 	}
-	return r.table.Load().byID.get(id) != nil
 }
 
 // competes reports whether a new binding of the exchange takes messages away from other routes.

@@ -38,6 +38,6 @@ func (r *Router) reroutingTopic(txn *logstore.Txn, t *topic.Topic) {
 			txn.If, txn.Do = append(txn.If, x.exists()), append(txn.Do, r.restamp(stampPrefix+x.id))
 		}
 	}
-	r.keepCutoverRoutes(txn)
+	r.keepCutoverRoutes(txn, t.Namespace)
 	txn.Do = append(txn.Do, r.restamp(versionKey))
 }

@@ -80,6 +80,6 @@ func (r *Router) applyTo(ctx context.Context, c *policy.Change, names []string) 
 	if len(txn.Do) == 0 {
 		return nil
 	}
-	r.keepCutoverRoutes(&txn)
+	r.keepCutoverRoutes(&txn, c.Vhost())
 	return r.commit(ctx, txn)
 }

@@ -11,7 +11,7 @@ import (
 
 // A Kafka or MQTT topic accepts the declaration of a queue and that of a stream, and stays a topic.
 // A consumer gets the kind that its connection has declared last. Without a declaration, it reads a
-// stream if one was declared while the topic had no workers. A key records that.
+// stream if the topic's last declaration was a stream's, and found no workers. A key records that.
 
 const streamedPrefix = "streamed/"
 
@@ -40,16 +40,18 @@ func (s *DeclaredTopics) note(ctx context.Context, v *View, d *Declaration, t *t
 		s.byName[t.Name] = declaredTopic{t.ID, isStream}
 	}
 	key := ofTopic(streamedPrefix, t.ID)
-	if _, exists := v.store.Get(key); exists || !isStream || t.IsReadOnly() || !v.store.AllHaveRevision(revision.DeclaredStreams) {
+	if _, exists := v.store.Get(key); exists == isStream || t.IsReadOnly() || !v.store.AllHaveRevision(revision.DeclaredStreams) {
 		return nil
 	}
-	if has, err := WorkersOfTopics(v).exist(t); has || err != nil {
-		return err
+	change := logstore.Remove(key)
+	if isStream {
+		if has, err := WorkersOfTopics(v).exist(t); has || err != nil {
+			return err
+		}
+		change = logstore.Put(key, []byte{1})
 	}
-	_, err := v.store.Commit(ctx, logstore.Txn{
-		If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{logstore.Put(key, []byte{1})},
-		FreesSpace: true, // a redeclaration must work on a full disk
-	})
+	// A redeclaration must work on a full disk.
+	_, err := v.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{change}, FreesSpace: true})
 	return err
 }
 

@@ -72,7 +72,7 @@ func Vhost(c *api.Call, runner *links.Runner, name string) (effects []api.Effect
 	lose := func(n int64, what string) {
 		if n > 0 {
 			text := fmt.Sprintf("the vhost %q loses %s", name, api.Counted(n, what))
-			effects = append(effects, api.Effect{Kind: "deleted", Vhost: name, Messages: n, Named: true, Text: text})
+			effects = append(effects, api.Effect{Kind: "deleted", Vhost: name, Part: what, Messages: n, Named: true, Text: text})
 		}
 	}
 	lose(delayed, "delayed message")
