@@ -324,9 +324,16 @@ func TestNoLaterImportBringsARevokedUserBack(t *testing.T) {
 	run.cancel()
 	<-run.status
 	j.finish()
-	for _, flags := range []string{" -finish", ""} {
-		importSays(t, j.b, "rabbitmq http://mover:"+sourcePassword+"@"+j.there.http+" -vhosts shop"+flags, 0, "no definitions are imported")
+	j.there.put("vhosts/next", `{}`)
+	j.there.put("users/newcomer", `{"password": "new", "tags": ""}`)
+	for _, user := range []string{"newcomer", "mover"} {
+		j.there.put("permissions/next/"+user, `{"configure": ".*", "write": ".*", "read": ".*"}`)
 	}
+	j.there.put("queues/next/jobs", `{"durable": true}`)
+	for _, flags := range []string{"shop -finish", "shop", "next -finish", "shop|next"} {
+		importSays(t, j.b, "rabbitmq http://mover:"+sourcePassword+"@"+j.there.http+" -vhosts "+flags, 0, "vhost 'shop' has migrated with -both")
+	}
+	must(t, j.here.get("permissions/next/newcomer", new(any)))
 	if j.here.get("users/app", new(any)) == nil {
 		t.Error("the user is back")
 	}

@@ -238,17 +238,25 @@ func (r *RabbitMQ) fetchDefinitions(ctx context.Context) (file definitions, err 
 		r.inventory = inventoryOf(file)
 	}
 	file.filter("parameters", func(e entry) bool { return e.Component != deletionMarks })
-	for section := range file {
+	file.filterVhosts(r.Vhosts.Matches)
+	for _, section := range []string{"queues", "exchanges", "bindings"} {
 		file.filter(section, func(e entry) bool {
-			if section == "vhosts" {
-				e.Vhost = e.Name
-			}
-			isTopology := section == "queues" || section == "exchanges" || section == "bindings"
-			isOwn := isTopology && slices.ContainsFunc([]string{e.Name, e.Source, e.Destination}, sidebyside.IsOwn)
-			return !isOwn && (e.Vhost == "" || r.Vhosts.Matches(e.Vhost))
+			return !slices.ContainsFunc([]string{e.Name, e.Source, e.Destination}, sidebyside.IsOwn)
 		})
 	}
 	return file, nil
+}
+
+// filterVhosts keeps the entries of the vhosts that keep accepts, and those that have no vhost.
+func (d definitions) filterVhosts(keep func(name string) bool) {
+	for section := range d {
+		d.filter(section, func(e entry) bool {
+			if section == "vhosts" {
+				e.Vhost = e.Name
+			}
+			return e.Vhost == "" || keep(e.Vhost)
+		})
+	}
 }
 
 // screenAccess removes the users and permissions that the node would skip. Otherwise they would
@@ -344,6 +352,10 @@ func (r *RabbitMQ) writeDefinitions(ctx context.Context, file definitions) error
 		return err
 	}
 	if err := r.warnOfRemoved(ctx, file, caller.Name); err != nil {
+		return err
+	}
+	file, err := r.withoutMigrated(ctx, file)
+	if err != nil {
 		return err
 	}
 	if err := r.warnOfLogins(ctx, file); err != nil {

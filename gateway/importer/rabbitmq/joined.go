@@ -38,7 +38,8 @@ type Joining struct {
 	access    *accessFollower
 	inventory inventory // as of the last definitions that were fetched
 
-	wasJoined bool // this run finishes a migration that used -both
+	wasJoined bool     // this run finishes a migration that used -both
+	migrated  []string // see findMigrated
 }
 
 // NodeAMQP describes how the importer connects to the node over AMQP.

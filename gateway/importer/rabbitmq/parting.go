@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -41,26 +42,51 @@ func (r *RabbitMQ) runFinish(ctx context.Context, began time.Time) (importer.Sum
 	return summary, err
 }
 
-// keepNewerDefinitions turns the import of definitions off for a source that has migrated with
-// -both. The source's would restore the users, passwords and bindings that were replaced here.
-func (r *RabbitMQ) keepNewerDefinitions(ctx context.Context, file definitions) error {
-	for _, vhost := range file.vhostNames() {
-		if !r.Definitions {
-			break
+// findMigrated finds the source's vhosts that have migrated with -both. Importing their definitions
+// again would restore the users, passwords and bindings that were replaced here.
+func (r *RabbitMQ) findMigrated(ctx context.Context, file definitions) error {
+	var vhosts []struct{ Name string }
+	if !r.Definitions {
+		return nil
+	} else if err := r.ask(ctx, "vhosts", &vhosts); err != nil {
+		return err
+	}
+	for _, v := range vhosts {
+		var has bool
+		if err := r.Persist(ctx, func() (err error) { has, err = r.bridge.HasMigrated(ctx, v.Name); return err }); err != nil {
+			return err
 		}
-		err := r.Persist(ctx, func() error {
-			has, err := r.bridge.HasMigrated(ctx, vhost)
-			if has {
-				r.Definitions = false
-				r.Sayf("no definitions are imported, because %s has migrated with -both; to import them anyway, run `polylog import forget` first", vhostObject(vhost))
-			}
-			return err
-		})
-		if err != nil {
-			return err
+		if has {
+			r.migrated = append(r.migrated, v.Name)
+			r.Sayf("%s has migrated with -both, so its definitions and Polylog's users stay as they are; `polylog import forget` ends that", vhostObject(v.Name))
 		}
 	}
+	r.Definitions = len(r.migrated) == 0 || slices.ContainsFunc(file.vhostNames(), func(v string) bool { return !slices.Contains(r.migrated, v) })
 	return nil
+}
+
+// withoutMigrated returns the definitions of the other vhosts, and those of their users that the
+// node lacks.
+func (r *RabbitMQ) withoutMigrated(ctx context.Context, file definitions) (definitions, error) {
+	if len(r.migrated) == 0 {
+		return file, nil
+	}
+	var here []struct{ Name string }
+	if err := r.Get(ctx, "/api/users", &here); err != nil {
+		return nil, err
+	}
+	file = maps.Clone(file)
+	delete(file, "global_parameters")
+	file.filterVhosts(func(name string) bool { return !slices.Contains(r.migrated, name) })
+	isNeeded := map[string]bool{}
+	for _, e := range file.entries("permissions") {
+		isNeeded[e.User] = true
+	}
+	for _, u := range here {
+		delete(isNeeded, u.Name)
+	}
+	file.filter("users", func(e entry) bool { return isNeeded[e.Name] })
+	return file, nil
 }
 
 // dismantle removes the importer's own objects from the vhosts that were joined, and returns those

@@ -161,7 +161,7 @@ func (r *RabbitMQ) runOneWay(ctx context.Context, began time.Time) (importer.Sum
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(r.leaveUnavailable(ctx), r.checkForPolylog(ctx), r.keepNewerDefinitions(ctx, file)); err != nil {
+	if err := cmp.Or(r.leaveUnavailable(ctx), r.checkForPolylog(ctx), r.findMigrated(ctx, file)); err != nil {
 		return nil, err
 	}
 	// The lengths are read first, so that a wrong AMQP address changes nothing.
