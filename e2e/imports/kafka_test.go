@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/admin"
 	"github.com/polylog-broker/polylog/logstore/record"
 )
 
@@ -66,7 +67,7 @@ func TestOnlyWhatCanFlowBackIsConfirmed(t *testing.T) {
 	kafkasLimitBindsAllProtocols(newMove(t, "limited", 1, old.Kafka, b))
 }
 
-func TestNoTopicIsCreatedAutomaticallyDuringAMigration(t *testing.T) {
+func TestClientsCreateNothingThatKafkaWouldLack(t *testing.T) {
 	t.Parallel()
 	old, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
 	m := newMove(t, "orders", 1, old.Kafka, b)
@@ -81,8 +82,22 @@ func TestNoTopicIsCreatedAutomaticallyDuringAMigration(t *testing.T) {
 	if err := produce(); !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		t.Errorf("a producer of a topic that Kafka lacks gets %v", err)
 	}
+	register := func(subject string) error {
+		res, err := http.Post("http://guest:guest@"+b.HTTP+"/api/schemas/subjects/"+subject+"/versions", "application/json", strings.NewReader(`{"schema":"\"int\""}`))
+		must(t, err)
+		defer res.Body.Close()
+		if res.StatusCode != http.StatusOK {
+			return errors.New(res.Status)
+		}
+		return nil
+	}
+	admin.CallAPI(t, b.HTTP, "PUT schemas/mode/open", `{"mode":"READWRITE"}`)
+	must(t, register("open"))
+	if register("refunds") == nil {
+		t.Error("a schema that the old registry lacks is registered")
+	}
 	follower.stop()
-	must(t, produce())
+	must(t, errors.Join(produce(), register("refunds")))
 }
 
 // playScenes gives each scene a topic of its own on the same two brokers.

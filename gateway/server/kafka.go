@@ -50,8 +50,7 @@ func (g *Gateway) newKafka() *kafka.Server {
 	o.Store, o.Topics, o.Groups, o.Producers = g.store, g.views.topics, g.views.groups, g.views.producers
 	o.Gate, o.Router, o.Transactions = g.views.queues, g.views.router, g.views.transactions
 	o.Quotas, o.Epochs, o.CleanerBackoff = g.views.quotas, g.views.epochs, g.plan.retention
-	o.Queues = g.views.queues
-	o.IsMigrating = func(vhost string) bool { return importstate.HasWayBack(g.store, vhost, importapi.KafkaSource) }
+	o.Queues, o.IsMigrating = g.views.queues, g.isMigratingFromKafka
 	o.ClusterID, o.Advertise, o.Now, o.Logger = g.views.cluster, g.advertiser(), g.now, partLogger(g.log, "kafka")
 	o.Logins, o.Anonymous, o.Clients = g.views.logins, g.admitsAnonymousKafka, &g.clients
 	o.Vhost = func(conn net.Conn) string { return g.plan.kafkaAuth.vhosts.Of(g.kafkaListenerOf(conn).kafka.Name) }
@@ -69,6 +68,10 @@ func (g *Gateway) newKafka() *kafka.Server {
 		o.LeaderEpoch = func() int32 { return g.views.epochs.Current() + int32(g.node.Generation()) }
 	}
 	return kafka.New(o)
+}
+
+func (g *Gateway) isMigratingFromKafka(vhost string) bool {
+	return importstate.HasWayBack(g.store, vhost, importapi.KafkaSource)
 }
 
 // kafkaQuorum returns the cluster's status as Kafka's tools show it.

@@ -24,7 +24,9 @@ type registry struct {
 }
 
 func (g *Gateway) openSchemas() {
-	g.views.schemas = schema.Open(schema.Options{Store: g.store, Now: g.now, After: time.After, NewID: func() [16]byte { return randomID() }})
+	g.views.schemas = schema.Open(schema.Options{
+		Store: g.store, Now: g.now, After: time.After, NewID: func() [16]byte { return randomID() }, IsMigrating: g.isMigratingFromKafka,
+	})
 	g.views.topics.AttachSchemas(g.views.schemas)
 }
 

@@ -53,12 +53,14 @@ type Version struct {
 // Latest stands for the highest version of a subject.
 const Latest = -1
 
-// Options configure a Registry. All must be set.
+// Options configure a Registry. Only IsMigrating is optional.
 type Options struct {
 	Store *logstore.Store
 	Now   func() time.Time
 	After func(time.Duration) <-chan time.Time
 	NewID func() [16]byte // returns a random ID
+	// IsMigrating reports whether some of a vhost's clients may still use another registry.
+	IsMigrating func(vhost string) bool
 }
 
 // Registry holds the schemas of all vhosts. Its methods may be called from any goroutine.
@@ -82,13 +84,15 @@ func Open(o Options) *Registry {
 
 // Vhost is the registry of one vhost.
 type Vhost struct {
-	r       *Registry
-	prefix  string
-	assumed *[]Assumed // nil except in an import's dry run
+	r            *Registry
+	name, prefix string
+	assumed      *[]Assumed // nil except in an import's dry run
 }
 
 // In returns the registry of a vhost.
-func (r *Registry) In(vhost string) Vhost { return Vhost{r: r, prefix: vhostPrefix(vhost)} }
+func (r *Registry) In(vhost string) Vhost {
+	return Vhost{r: r, name: vhost, prefix: vhostPrefix(vhost)}
+}
 
 // All returns the versions of the subjects whose names begin with a prefix, in order.
 func (v Vhost) All(prefix string, withDeleted bool) (all []Version) {

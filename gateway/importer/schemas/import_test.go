@@ -42,6 +42,12 @@ func TestImportCopiesARegistryWithItsIDs(t *testing.T) {
 		b.manage("PUT", "vhosts/"+vhost, "")
 		b.manage("PUT", "permissions/"+vhost+"/guest", `{"configure":".*","write":".*","read":".*"}`)
 	}
+	b.manage("PUT", "vhosts/fresh", "")
+	b.manage("PUT", "permissions/fresh/guest", `{"configure":".*","write":".*","read":".*"}`)
+	b.importSchemas("http://"+b.Addresses()["schemas"]+"/vhosts/used", "fresh", false)
+	if id := b.register(b.client("/vhosts/fresh"), "first", sr.Schema{Schema: `"int"`}).ID; id != futureIDs+1 {
+		t.Errorf("after the import of an empty registry, a schema gets the id %d", id)
+	}
 	for i, want := range []int64{4, 4, 0, 0} {
 		if added, left := run("new", i%3 == 0); added != want || left != nil {
 			t.Errorf("run %d has added %v and left %q, want %d", i, added, left, want)

@@ -57,6 +57,9 @@ func (s *Schemas) Run(ctx context.Context) (importer.Summary, error) {
 	}
 	slices.Sort(subjects)
 	var err error
+	if len(subjects) == 0 && !s.DryRun {
+		err = s.reserveUpTo(ctx, 0)
+	}
 	for i := 0; i < len(subjects) && err == nil; i++ {
 		err = s.OrLeave(ctx, subjectObject(subjects[i]), s.copySubject(ctx, subjects[i]))
 	}
@@ -191,7 +194,11 @@ func (s *Schemas) reserve(ctx context.Context, id int) error {
 	if s.reserved == 0 {
 		_ = s.fetch(ctx, "/schemas/ids/"+strconv.Itoa(id)+"?fetchMaxId=true", &source) // not every registry reports its highest id
 	}
-	s.reserved = max(id, source.MaxID)
+	return s.reserveUpTo(ctx, max(id, source.MaxID))
+}
+
+func (s *Schemas) reserveUpTo(ctx context.Context, highest int) error {
+	s.reserved = highest
 	upTo := max(s.reserved, min(s.reserved+futureIDs, math.MaxInt32/2))
 	err := s.ask(ctx, http.MethodPost, "import/ids", confluent.Document{MaxID: upTo}, nil)
 	if importer.HasStatus(err, http.StatusNotFound) {
