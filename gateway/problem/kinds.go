@@ -403,13 +403,13 @@ var kinds = []Kind{
 	},
 	{
 		Name: "parked", Acceptable: true, IsLogged: true, Manual: "develop/dead-letters.md#undeliverable-dead-letters",
-		Says: "The queue {name} in vhost {vhost} holds {dead letters} that no target queue accepts. Purging the queue would drop them.",
+		Says: "The queue {name} in vhost {vhost} holds {dead letters} that no target queue accepts.",
 		Step: "Declare its dead-letter exchange, bind a queue to it, or make room in that queue.",
 	},
 	{
-		Name: "parked-purged", Acceptable: true, Manual: "develop/dead-letters.md#undeliverable-dead-letters",
-		Says: "A purge of the queue {name} in vhost {vhost} has also dropped {parked dead letters}, which its response did not count.",
-		Step: "Before the next purge, bind a queue to the dead-letter exchange.",
+		Name: "parked-purged", Acceptable: true, Manual: "develop/undelivered.md",
+		Says: "A purge of the queue {name} in vhost {vhost} has also dropped {messages} from __undelivered, which its response did not count.",
+		Step: "Before the next purge, run 'polylog queue purge -dry-run', and recover the messages that you need from __undelivered.",
 	},
 	{
 		Name: "unsorted", Acceptable: true, Manual: "develop/topics.md#auto-created-implicit-topics",

@@ -142,22 +142,12 @@ func (r *recentIncidents) forget(vhost string) {
 	}
 }
 
-// keptPurged is the text of parked-purged for messages that waited in __undelivered.
-var keptPurged = problem.Kind{
-	Name: string(topic.IncidentParkedPurged),
-	Says: "A purge of the queue {name} in vhost {vhost} has also dropped {messages} from __undelivered, which its response did not count.",
-	Step: "Before the next purge, run 'polylog queue purge -dry-run', and recover the messages that you need from __undelivered.",
-}
-
 func (r *recentIncidents) report(l *problemList) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for kind, ofKind := range r.byKind {
 		for _, in := range ofKind {
 			k, before := problem.Find(string(kind)), len(l.all)
-			if kind == topic.IncidentKeptPurged {
-				k = keptPurged
-			}
 			l.add(k.Name, false, k.Say(in.Facts), k.Step)
 			if len(l.all) > before && in.Count > 0 {
 				l.all[before].CountedSince = in.since

@@ -507,7 +507,7 @@ func TestShareGroupThatGivesUpIsAProblem(t *testing.T) {
 	b.awaitProblem("share-gave-up", `The share group "workers" has discarded`)
 }
 
-func TestParkedLettersAndTheirPurgeAreProblems(t *testing.T) {
+func TestParkedLettersAreAProblemAndOutlastAClientsPurge(t *testing.T) {
 	b := launchConnected(t, nil)
 	b.declare("jobs", amqp091.Table{
 		"x-queue-type": "quorum", "x-overflow": "reject-publish", "x-dead-letter-exchange": "missing", "x-dead-letter-strategy": "at-least-once",
@@ -523,7 +523,7 @@ func TestParkedLettersAndTheirPurgeAreProblems(t *testing.T) {
 	b.awaitProblem("parked", `"jobs" in vhost "/" holds 1 dead letter that`)
 	_, err = ch.QueuePurge("jobs", false)
 	b.must(err)
-	b.awaitProblem("parked-purged", "also dropped 1 parked dead letter,")
+	b.awaitAnswer("POST", "polylog/topics/%2F/jobs/purge", `"parked":1`)
 	seed.Await(t, "nothing is parked", func() bool { b.look(); return b.problem("parked").Kind == "" })
 }
 

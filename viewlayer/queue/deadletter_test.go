@@ -116,7 +116,7 @@ func TestAtLeastOnceKeepsDeadLettersUntilTheTargetTakesThem(t *testing.T) {
 		}
 		s.expectAll("dead", want...)
 	}
-	_, err := s.v.Purge(t.Context(), "/", "q", "")
+	_, err := s.find("q").PurgeAll(t.Context())
 	s.check(err)
 	s.expireAfter(e, parkedPause)
 	s.expectAll("dead")

@@ -364,7 +364,7 @@ func (h *featureHistory) upset() {
 	case "purge":
 		_, err := h.v.Purge(h.t.Context(), "/", "q", "")
 		h.check(err)
-		for _, x := range h.m.in(stageRequeued, stageFresh, stageDelayed, stageParked) {
+		for _, x := range h.m.in(stageRequeued, stageFresh, stageDelayed) {
 			x.stage = stageGone
 		}
 	case "close":

@@ -30,8 +30,7 @@ const (
 	IncidentSuspended      IncidentKind = "suspended"    // names an MQTT client
 	IncidentWithheld       IncidentKind = "withheld"     // names an MQTT client
 	IncidentShareGaveUp    IncidentKind = "share-gave-up"
-	IncidentParkedPurged   IncidentKind = "parked-purged"
-	IncidentKeptPurged     IncidentKind = "kept-purged" // shown as IncidentParkedPurged
+	IncidentKeptPurged     IncidentKind = "parked-purged"
 	IncidentUnrouted       IncidentKind = "unrouted"
 	IncidentHalfConnected  IncidentKind = "half-connected"
 	IncidentMisrouted      IncidentKind = "misrouted"

@@ -139,7 +139,7 @@ func (w *world) expectedEnds(f *flow) (all, letters, handled bounds) {
 		}
 		r := f.queue.receipt(m)
 		taken := r.taken.After(w.countedSince)
-		// A purge also drops what was parked, and what was kept from the queue.
+		// A purge also drops what was kept from the queue.
 		mayBePurged := w.countedSince.IsZero() && m.hidden == nil && f.mayBePurged(m)
 		if mayBePurged && r.lettered.IsZero() && f.has(obstacles...) {
 			letters.add(false)

@@ -151,7 +151,7 @@ type purgeExcuses map[*purging]int
 // excuse is called for the messages that a reader lacks, the oldest first. The caller holds mu.
 func (used purgeExcuses) excuse(r *reader, m *message) bool {
 	f := r.flow
-	// A purge also drops what was parked or kept, and does not count that.
+	// A purge also drops what was kept, and does not count that.
 	if f.mayKeep(m) || r == f.queue && f.has(obstacles...) {
 		return f.mayBePurged(m)
 	}
