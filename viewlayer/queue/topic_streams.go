@@ -18,6 +18,21 @@ const streamedPrefix = "streamed/"
 // isPlainTopic reports whether no declaration has decided how t is consumed.
 func isPlainTopic(t *topic.Topic) bool { return !t.IsQueue() && t.Arguments == nil }
 
+// IsStreamed reports whether the consumers that declare nothing read a topic as a stream.
+func IsStreamed(s *logstore.Store, t *topic.Topic) bool {
+	_, exists := s.Get(ofTopic(streamedPrefix, t.ID))
+	return exists
+}
+
+// StreamDeclaration returns the declaration of a stream without further arguments.
+func StreamDeclaration(namespace, name string) (d Declaration, err error) {
+	var b message.TableBuilder
+	b.Text(argType, "stream")
+	d = Declaration{Namespace: namespace, Name: name, Durable: true}
+	d.Arguments, err = b.Table()
+	return d, err
+}
+
 // DeclaredTopics holds the Kafka and MQTT topics that one connection has declared. The connection's
 // reader owns the value.
 type DeclaredTopics struct{ byName map[string]declaredTopic }
@@ -40,7 +55,7 @@ func (s *DeclaredTopics) note(ctx context.Context, v *View, d *Declaration, t *t
 		s.byName[t.Name] = declaredTopic{t.ID, isStream}
 	}
 	key := ofTopic(streamedPrefix, t.ID)
-	if _, exists := v.store.Get(key); exists == isStream || t.IsReadOnly() || !v.store.AllHaveRevision(revision.DeclaredStreams) {
+	if IsStreamed(v.store, t) == isStream || t.IsReadOnly() || !v.store.AllHaveRevision(revision.DeclaredStreams) {
 		return nil
 	}
 	change := logstore.Remove(key)
@@ -64,7 +79,7 @@ func (s *DeclaredTopics) Arguments(q *Queue, given message.Table) (message.Table
 	}
 	own := s.byName[t.Name]
 	if own.id != t.ID {
-		_, own.isStream = q.v.store.Get(ofTopic(streamedPrefix, t.ID))
+		own.isStream = IsStreamed(q.v.store, t)
 	}
 	if !own.isStream {
 		return given, nil

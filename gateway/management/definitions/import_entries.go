@@ -157,6 +157,9 @@ func (im *importing) readQueue(f *api.Fields) (func() error, error) {
 		im.warn("the queue %.255q of vhost %.255q also drops a duplicate within x-cache-ttl after the first message has left, unlike the plugin", d.Name, d.Namespace)
 	}
 	if t, err := im.Topics.Find(d.Namespace, d.Name); isRepeated || err == nil && t.Implicit == topic.Explicit {
+		if !isRepeated && kind == "stream" && !t.IsDeclared() {
+			return func() error { return im.declareAsStream(key) }, nil
+		}
 		return nil, nil // the existing object is not changed
 	}
 	d.WasKafkaTopic = im.queueSettings[key].WasKafkaTopic

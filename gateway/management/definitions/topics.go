@@ -28,6 +28,8 @@ type topicEntry struct {
 	WasKafkaTopic bool `json:"was_kafka_topic"`
 	// AutoCreated names the protocol that has created the topic, so that a queue can still adopt it.
 	AutoCreated string `json:"auto_created"`
+	// Stream means that the topic was declared as a stream.
+	Stream bool `json:"stream"`
 	// Kafka's tools read these back.
 	Factor     int      `json:"replication_factor"`
 	SetByKafka []string `json:"set_by_kafka"`
@@ -81,6 +83,9 @@ func exportTopics(c *api.Call, topics []*topic.Topic, paired map[topic.ID]bool, 
 		o := describeSettings(t)
 		if t.Implicit != topic.Explicit {
 			o["auto_created"] = t.Implicit.String()
+		}
+		if queue.IsStreamed(c.Store, t) {
+			o["stream"] = true
 		}
 		// Kafka clients see the other settings as the topic's own anyway.
 		byKafka := slices.DeleteFunc(slices.Sorted(maps.Keys(t.OwnConfig())), func(name string) bool {
@@ -182,9 +187,21 @@ func (im *importing) readTopic(f *api.Fields) (func() error, error) {
 	}
 	im.created["topics"]++
 	return func() error {
-		if _, err := im.Topics.Create(im.Ctx, s); !errtype.Is[*topic.ExistsError](err) { // a client may have come first
+		_, err := im.Topics.Create(im.Ctx, s)
+		if errtype.Is[*topic.ExistsError](err) { // a client has come first
+			return nil
+		} else if err != nil || !e.Stream {
 			return err
 		}
-		return nil
+		return im.declareAsStream(key)
 	}, im.Topics.CheckSpec(&s)
+}
+
+// declareAsStream makes the consumers of an existing topic read it as a stream.
+func (im *importing) declareAsStream(key named) error {
+	d, err := queue.StreamDeclaration(key.vhost, key.name)
+	if err == nil {
+		_, err = im.Queues.Declare(im.Ctx, d)
+	}
+	return err
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/protocols/kafka"
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/quota"
 	"github.com/polylog-broker/polylog/viewlayer/schema"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
@@ -28,11 +29,11 @@ import (
 // setting, add that to the export and to randomSetup. Otherwise add it to these lists.
 var (
 	// The keys with these prefixes hold settings. The two brokers must have equally many of each.
-	setupPrefixes = strings.Fields(`t/ s/ i/ r/ access/ policy/ user-limit/ quota/ schema/ capture/ pause/ g/ kafka/backoff/ kafka/dlq-create/ kafka/dlq-prefix/`)
+	setupPrefixes = strings.Fields(`t/ s/ i/ r/ access/ policy/ user-limit/ quota/ schema/ capture/ pause/ streamed/ g/ kafka/backoff/ kafka/dlq-create/ kafka/dlq-prefix/`)
 	// These hold messages, positions and other state, or follow from the settings.
 	statePrefixes = strings.Fields(`manifest/ deal/ cluster/ k/ cleanup/ fetched/ import/ searched/ bcc/ published/ q/ b/ c/ d/ e/ n/ u/ x/
 		annotated/ fence/ managed/ parked/ recall/ redeclared/ replay/ retry/ rotation/ share/ share-began/ share-closing/ share-dead/ share-id/
-		stalled/ streamed/ ticket/ undelivered/ undelivered-from/ used/ workers/ delay/inbox delay/bucket/ delay/clock delay/held/ delay/overdue dedup/ p/
+		stalled/ ticket/ undelivered/ undelivered-from/ used/ workers/ delay/inbox delay/bucket/ delay/clock delay/held/ delay/overdue dedup/ p/
 		txn/i/ txn/m/ txn/restored txn/w/ gap/ txn/a/ txn/f/ txn/k/ txn/o/ cutover/ epoch/ m/ kafka/needs-login policy-due/ schema-floor tier/
 		switchover/ feed/ moves/ gateway/`)
 	// These routes change state, or write what another route writes too.
@@ -110,6 +111,10 @@ func randomSetup(f fixture, r *rand.Rand) {
 			_, err := f.Topics.Create(ctx, s)
 			f.check(err)
 		}
+		stream, err := queue.StreamDeclaration(vhost, "terraform")
+		f.check(err)
+		_, err = f.Queues.Declare(ctx, stream)
+		f.check(err)
 		former, err := f.Topics.Create(ctx, topic.Spec{Namespace: vhost, Name: "former", Partitions: 1, AckPolicy: topic.Retain, Durable: true, Implicit: topic.ImplicitKafka})
 		f.check(err)
 		_, err = f.Topics.Adopt(ctx, former, topic.Spec{Namespace: vhost, Name: "former", Partitions: 1, AckPolicy: topic.Delete, Durable: true, HasKafkaRecords: true})
@@ -295,4 +300,12 @@ func TestImportLeavesAnExistingTopicAndSaysSo(t *testing.T) {
 	f.want(200, "POST definitions?counts=true", fmt.Sprintf(file, "-1"), `"topics":1`)
 	f.want(200, "POST definitions", fmt.Sprintf(file, "1"), "were NOT applied")
 	f.want(200, "GET polylog/topics/%2F/t", ``, `"retention.ms":"-1"`)
+}
+
+func TestAStreamInAFileAppliesToATopicOfItsName(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.want(201, "PUT polylog/topics/%2F/events?partitions=2", ``)
+	f.want(200, "POST definitions?counts=true", `{"queues":[{"name":"events","vhost":"/","arguments":{"x-queue-type":"stream"}}]}`)
+	f.want(200, "GET definitions", ``, `"stream":true`)
 }
