@@ -53,8 +53,10 @@ func openRacer(t *testing.T, store *logstore.Store, _ string) racetest.Steps {
 		"begin":  on(func(tp *topic.Topic, _ int64) any { return topics.BeginImport(ctx, tp, "source") }),
 		"finish": on(func(tp *topic.Topic, _ int64) any { return topics.EndImport(ctx, tp) }),
 		"delete": on(func(tp *topic.Topic, _ int64) any { return topics.Delete(ctx, tp) }),
-		"divert": on(func(tp *topic.Topic, _ int64) any { return racetest.ErrorOf(findDivertTopic(tp, &topic.SchemaRule{Aside: "aside", Diverts: true})) }),
-		"end":    on(func(tp *topic.Topic, _ int64) any { return ImportedEnd(store, tp, 0) }),
+		"divert": on(func(tp *topic.Topic, _ int64) any {
+			return racetest.ErrorOf(findDivertTopic(tp, &topic.SchemaRule{Aside: "aside", Diverts: true}))
+		}),
+		"end": on(func(tp *topic.Topic, _ int64) any { return ImportedEnd(store, tp, 0) }),
 		"append": on(func(tp *topic.Topic, _ int64) any {
 			return racetest.ErrorOf(store.Commit(ctx, logstore.Txn{Do: []logstore.Op{logstore.AppendBatch(tp.Shards[0], batch())}}))
 		}),
