@@ -21,6 +21,7 @@ type broker interface {
 	name() string
 	addresses() []string
 	suffer(fault) error
+	restart(node int) error // cleanly; node is an index of addresses
 	Close() error
 }
 
@@ -65,10 +66,16 @@ func (p polylog) suffer(f fault) error {
 	if i < 0 {
 		return fmt.Errorf("the leader is %q", status.Leader)
 	}
-	end := p.Nodes[i].Stop
 	if f.kill {
-		end = p.Nodes[i].Kill
+		return p.interrupt(p.Nodes[i].Kill)
 	}
+	return p.restart(i)
+}
+
+func (p polylog) restart(node int) error { return p.interrupt(p.Nodes[node].Stop) }
+
+// interrupt ends a node, starts it again, and waits until the cluster is whole.
+func (p polylog) interrupt(end func() error) error {
 	if err := end(); err != nil {
 		return err
 	}
@@ -76,7 +83,7 @@ func (p polylog) suffer(f fault) error {
 	if err := p.Start(); err != nil {
 		return err
 	}
-	_, err = p.AwaitWhole(patience)
+	_, err := p.AwaitWhole(patience)
 	return err
 }
 
@@ -85,6 +92,8 @@ type kafka struct{ *harness.Peer }
 func (k kafka) name() string { return k.Name + " " + k.Version }
 
 func (k kafka) addresses() []string { return []string{k.Address} }
+
+func (k kafka) restart(int) error { return k.suffer(fault{}) }
 
 func (k kafka) suffer(f fault) error {
 	end := k.Stop

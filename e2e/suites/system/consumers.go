@@ -95,11 +95,12 @@ func (r *run) playConsumers(kind groupKind) error {
 		return err
 	}
 	first, second := g.members[0], g.members[1]
-	restart := first.restart
-	if kind.name == static {
-		restart = func() error { return r.restartWithoutRebalance(first, second) }
+	if !r.plant {
+		if err := r.restartCleanly(g); err != nil {
+			return err
+		}
 	}
-	if err := r.disturb(r.consuming(first, second), restart, second.crash, first.crash); err != nil {
+	if err := r.disturb(r.consuming(first, second), second.crash, first.crash); err != nil {
 		return err
 	}
 	if err := inOrder(r.consuming(first, second), producer.stop); err != nil {
@@ -112,16 +113,31 @@ func (r *run) playConsumers(kind groupKind) error {
 	return r.verifyGroup(g, topic, acknowledged)
 }
 
-// restartWithoutRebalance restarts a static member, which the other member must not notice.
-func (r *run) restartWithoutRebalance(member, other *driver) error {
-	before := len(other.eventsNamed("partitions_revoked"))
-	if err := inOrder(member.restart, r.consuming(member, other)); err != nil {
+// restartCleanly restarts a member, and then each node. No record may arrive twice, and only the
+// restart of a member that is not static may cause a rebalance. A share group restarts only the
+// member: it reports no assignments, and may redeliver records when a node stops.
+func (r *run) restartCleanly(g *group) error {
+	progress := r.consuming(g.members...)
+	restart := func() error { return inOrder(g.members[0].restart, progress) }
+	if err := progress(); err != nil {
 		return err
 	}
-	if len(other.eventsNamed("partitions_revoked")) > before {
-		return wrong("the restart of a static member caused a rebalance")
+	if g.class != consumerClass {
+		return restart()
 	}
-	return nil
+	steps := []func() error{restart}
+	if g.name == static {
+		steps[0] = withoutRebalance("the restart of a static member", g.members[1], restart)
+	}
+	for node := range r.broker.addresses() {
+		steps = append(steps, progress, withoutRebalance(fmt.Sprint("the restart of node ", node+1), g, func() error {
+			return inOrder(func() error { return r.broker.restart(node) }, progress)
+		}))
+	}
+	if err := inOrder(steps...); err != nil {
+		return err
+	}
+	return checkOnce(g.name, g.eventsNamed("record_data"))
 }
 
 // verifyGroup waits until the group has read the topic to its end, and checks what it received.

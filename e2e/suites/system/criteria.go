@@ -77,6 +77,36 @@ func checkGroup(group string, acknowledged []string, events []event) error {
 	return checkComplete(group, acknowledged, stored)
 }
 
+// checkOnce fails if a group whose members and brokers only stopped cleanly got a value twice.
+func checkOnce(group string, deliveries []event) error {
+	seen := map[string]bool{}
+	for _, e := range deliveries {
+		if seen[e.Value] {
+			return wrong("%s got %s twice although nothing had crashed", group, e.Value)
+		}
+		seen[e.Value] = true
+	}
+	return nil
+}
+
+// reporter is a consumer, or a group of consumers.
+type reporter interface{ eventsNamed(names ...string) []event }
+
+// withoutRebalance returns a step that also fails if the consumers report a rebalance during it.
+func withoutRebalance(what string, consumers reporter, step func() error) func() error {
+	changes := func() int { return len(consumers.eventsNamed("partitions_assigned", "partitions_revoked")) }
+	return func() error {
+		before := changes()
+		if err := step(); err != nil {
+			return err
+		}
+		if changes() > before {
+			return wrong("%s caused a rebalance", what)
+		}
+		return nil
+	}
+}
+
 // checkMember requires a consumer to get records only from its assigned partitions, and at
 // consecutive offsets for as long as an assignment lasts.
 func checkMember(group string, events []event) error {

@@ -60,13 +60,41 @@ func TestAGroupDoesNotPassWithoutEvidence(t *testing.T) {
 	}
 }
 
+func TestCleanRestartsRepeatNoRecord(t *testing.T) {
+	t.Parallel()
+	a, b := record("a", 0), record("b", 1)
+	for output, isRight := range map[string]bool{a + b: true, a + b + a: false, a + record("a", 1): false} {
+		var d driver
+		fmt.Fprint(&d, output)
+		if err := checkOnce("g", d.events); errors.Is(err, errWrong) == isRight {
+			t.Errorf("got %v for\n%s", err, output)
+		}
+	}
+}
+
+const (
+	start  = `{"name":"startup_complete"}` + "\n"
+	assign = `{"name":"partitions_assigned","partitions":[{"partition":1}]}` + "\n"
+	revoke = `{"name":"partitions_revoked","partitions":[{"partition":1}]}` + "\n"
+)
+
+func TestARebalanceOfAnyMemberIsNoticed(t *testing.T) {
+	t.Parallel()
+	for output, isRight := range map[string]bool{record("a", 0): true, assign: false, revoke: false} {
+		g := &group{members: []*driver{{}, {}}}
+		fmt.Fprint(g.members[0], assign) // before the step
+		step := withoutRebalance("a restart", g, func() error {
+			_, err := fmt.Fprint(g.members[1], output)
+			return err
+		})
+		if err := step(); errors.Is(err, errWrong) == isRight {
+			t.Errorf("got %v for\n%s", err, output)
+		}
+	}
+}
+
 func TestAMemberReadsItsPartitionsConsecutively(t *testing.T) {
 	t.Parallel()
-	const (
-		start  = `{"name":"startup_complete"}` + "\n"
-		assign = `{"name":"partitions_assigned","partitions":[{"partition":1}]}` + "\n"
-		revoke = `{"name":"partitions_revoked","partitions":[{"partition":1}]}` + "\n"
-	)
 	a, b, c := record("a", 4), record("b", 5), record("c", 6)
 	for output, isRight := range map[string]bool{
 		assign + a + b + c: true, assign + a + b + revoke + assign + a: true, assign + a + start + assign + c: true,
