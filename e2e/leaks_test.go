@@ -39,6 +39,8 @@ func TestHeapComesBackAfterEverythingIsRemoved(t *testing.T) {
 	seed.Soak(t)
 	c := harness.StartCluster(t, harness.ClusterOptions{Args: []string{
 		"--set", "http.pprof=true", "--set", "group.initial_delay=0", "--set", "retention.interval=1s",
+		// A deleted queue's topic stays this long for Kafka clients that have looked for topics.
+		"--set", "group.discovery_time=5s", "--set", "group.replay_window=5s",
 	}, Env: []string{fmt.Sprint("GODEBUG=memprofilerate=", profileRate)}})
 	must(t, admin.AwaitSettled(c))
 	run := func(first, rounds int) {
@@ -168,7 +170,7 @@ func comeAndGoMQTT(t *testing.T, nodes [3]*harness.Broker, name string) {
 	}
 	must(t, connect(nodes[2], &paho.Connect{ClientID: name, CleanStart: true}).Disconnect(&paho.Disconnect{}))
 	client.Arrival(t, watcher.Messages) // the will
-	_, err = client.OpenChannel(t, client.DialAMQP(t, nodes[2])).QueueDelete(name, false, false, false)
+	_, err = kadm.NewClient(client.Kafka(t, nodes[2])).DeleteTopic(t.Context(), name)
 	must(t, err)
 }
 
