@@ -334,6 +334,7 @@ func TestNoLaterImportBringsARevokedUserBack(t *testing.T) {
 		importSays(t, j.b, "rabbitmq http://mover:"+sourcePassword+"@"+j.there.http+" -vhosts "+flags, 0, "vhost 'shop' has migrated with -both")
 	}
 	must(t, j.here.get("permissions/next/newcomer", new(any)))
+	j.join("-vhosts next")()
 	if j.here.get("users/app", new(any)) == nil {
 		t.Error("the user is back")
 	}

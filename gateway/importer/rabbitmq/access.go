@@ -27,6 +27,8 @@ type accessFollower struct {
 	isSaved bool             // the node has stored the rules in last
 	warned  map[string]bool  // the differences that the last round warned about
 
+	others map[string]*sidebyside.Memory // of the migrated vhosts that this process leaves out
+
 	backendsThere []string // see sourceBackends
 	effective     effectiveState
 }
@@ -35,6 +37,7 @@ type nodeRules struct {
 	rules    map[string]*rule              // keyed by path
 	isExempt map[string]bool               // the caller, and the users of the node's settings
 	memories map[string]*sidebyside.Memory // for the vhosts that still exist unchanged at the source
+	others   map[string]*sidebyside.Memory // see accessFollower
 }
 
 func (a *accessFollower) readNode(ctx context.Context) (*nodeRules, error) {
@@ -63,7 +66,7 @@ func (a *accessFollower) recall(ctx context.Context) (*nodeRules, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.memories = map[string]*sidebyside.Memory{}
+	n.memories, n.others = map[string]*sidebyside.Memory{}, a.others
 	for _, name := range a.joins.names {
 		if m, err := a.bridge.Recall(ctx, name); err != nil {
 			return nil, err
@@ -93,6 +96,11 @@ func (n *nodeRules) hadBoth(r *rule) bool {
 // value is newer. A stream or a vhost that was deleted here during this migration counts as new,
 // and is imported again.
 func (n *nodeRules) isOld(r *rule) bool {
+	for _, m := range n.others { // all vhosts share the users
+		if r.at == userPath(r.user) && m.HasValue(r.value) {
+			return true
+		}
+	}
 	return n.remembers(r, func(m *sidebyside.Memory) bool { return m.HasValue(r.value) }) && (!r.isKept || n.rules[r.at] != nil || !n.hadBoth(r))
 }
 

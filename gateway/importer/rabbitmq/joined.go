@@ -101,7 +101,12 @@ func (r *RabbitMQ) runBoth(ctx context.Context) (importer.Summary, error) {
 	if err := r.readLengths(ctx, r.queues, r.leaveQueue); err != nil {
 		return nil, err
 	}
-	r.access = &accessFollower{RabbitMQ: r}
+	others, err := r.recallMigrated(ctx)
+	if err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(others, func(vhost string, _ *sidebyside.Memory) bool { return r.Vhosts.Matches(vhost) })
+	r.access = &accessFollower{RabbitMQ: r, others: others}
 	if err := r.access.catchUp(ctx, file); err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/importer"
+	"github.com/polylog-broker/polylog/gateway/importer/sidebyside"
 	"github.com/polylog-broker/polylog/internal/tick"
 )
 
@@ -45,24 +46,36 @@ func (r *RabbitMQ) runFinish(ctx context.Context, began time.Time) (importer.Sum
 // findMigrated finds the source's vhosts that have migrated with -both. Importing their definitions
 // again would restore the users, passwords and bindings that were replaced here.
 func (r *RabbitMQ) findMigrated(ctx context.Context, file definitions) error {
-	var vhosts []struct{ Name string }
-	if !r.Definitions {
-		return nil
-	} else if err := r.ask(ctx, "vhosts", &vhosts); err != nil {
+	memories, err := r.recallMigrated(ctx)
+	if err != nil || !r.Definitions {
 		return err
 	}
-	for _, v := range vhosts {
-		var has bool
-		if err := r.Persist(ctx, func() (err error) { has, err = r.bridge.HasMigrated(ctx, v.Name); return err }); err != nil {
-			return err
-		}
-		if has {
-			r.migrated = append(r.migrated, v.Name)
-			r.Sayf("%s has migrated with -both, so its definitions and Polylog's users stay as they are; `polylog import forget` ends that", vhostObject(v.Name))
-		}
+	r.migrated = slices.Sorted(maps.Keys(memories))
+	for _, name := range r.migrated {
+		r.Sayf("%s has migrated with -both, so its definitions and Polylog's users stay as they are; `polylog import forget` ends that", vhostObject(name))
 	}
 	r.Definitions = len(r.migrated) == 0 || slices.ContainsFunc(file.vhostNames(), func(v string) bool { return !slices.Contains(r.migrated, v) })
 	return nil
+}
+
+// recallMigrated returns the node's memories of the source's vhosts that have migrated with -both.
+func (r *RabbitMQ) recallMigrated(ctx context.Context) (map[string]*sidebyside.Memory, error) {
+	if !r.Definitions {
+		return nil, nil
+	}
+	var vhosts []struct{ Name string }
+	err := r.ask(ctx, "vhosts", &vhosts)
+	memories := map[string]*sidebyside.Memory{}
+	for i := 0; i < len(vhosts) && err == nil; i++ {
+		err = r.Persist(ctx, func() error {
+			m, err := r.bridge.RecallMigrated(ctx, vhosts[i].Name)
+			if m != nil {
+				memories[vhosts[i].Name] = m
+			}
+			return err
+		})
+	}
+	return memories, err
 }
 
 // withoutMigrated returns the definitions of the other vhosts, and those of their users that the

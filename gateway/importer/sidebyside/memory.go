@@ -95,25 +95,29 @@ func (b *Bridge) NotePast(ctx context.Context, name string) error {
 			m.stored.add(m.stored.marked(pastObject, string(o.version)), true)
 		}
 	}
-	m.stored.add(m.stored.marked(pastObject, ""), true) // see HasMigrated
+	m.stored.add(m.stored.marked(pastObject, ""), true) // see RecallMigrated
 	return m.stored.save(ctx)
 }
 
-// HasMigrated reports whether a vhost is joined with this source, or was until -finish.
-func (b *Bridge) HasMigrated(ctx context.Context, name string) (bool, error) {
+// RecallMigrated returns the Memory of a vhost that is joined with this source, or was until
+// -finish, and otherwise nil. The caller must not save it.
+func (b *Bridge) RecallMigrated(ctx context.Context, name string) (*Memory, error) {
 	stored, err := b.storedAgreed(ctx, name)
 	if err != nil || stored.Source == "" && len(stored.Items) == 0 {
-		return false, err
+		return nil, err
 	}
 	source, err := b.Identify(ctx)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	a, err := loadAgreed(ctx, b.vhost(name).sides[here], source)
 	if errtype.Is[fatal](err) { // it is joined with another source
-		return false, nil
+		return nil, nil
 	}
-	return err == nil && (!a.isNew || a.has(a.marked(pastObject, ""))), err
+	if err != nil || a.isNew && !a.has(a.marked(pastObject, "")) {
+		return nil, err
+	}
+	return &Memory{stored: a}, nil
 }
 
 // isTemporary reports whether an object is deleted automatically, and redeclared by clients.
