@@ -11,11 +11,11 @@ type groupKind struct {
 	args        []string
 }
 
-const consumerClass, static = "tools.VerifiableConsumer", "static"
+const consumerClass, cooperative, static = "tools.VerifiableConsumer", "cooperative", "static"
 
 var groupKinds = []groupKind{
 	{"classic", consumerClass, []string{"--session-timeout", "10000"}},
-	{"cooperative", consumerClass, []string{
+	{cooperative, consumerClass, []string{
 		"--session-timeout", "10000", "--assignment-strategy", "org.apache.kafka.clients.consumer.CooperativeStickyAssignor",
 	}},
 	{static, consumerClass, []string{"--session-timeout", "60000"}},
@@ -137,7 +137,7 @@ func (r *run) restartCleanly(g *group) error {
 	if err := inOrder(steps...); err != nil {
 		return err
 	}
-	return checkOnce(g.name, g.eventsNamed("record_data"))
+	return checkOnce(g.name, g.eventsNamed("record_data", "offsets_committed"))
 }
 
 // verifyGroup waits until the group has read the topic to its end, and checks what it received.

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -78,13 +80,22 @@ func checkGroup(group string, acknowledged []string, events []event) error {
 }
 
 // checkOnce fails if a group whose members and brokers only stopped cleanly got a value twice.
-func checkOnce(group string, deliveries []event) error {
-	seen := map[string]bool{}
-	for _, e := range deliveries {
-		if seen[e.Value] {
-			return wrong("%s got %s twice although nothing had crashed", group, e.Value)
+// A cooperative member also consumes during a rebalance, when it cannot commit, and the driver does
+// not commit again before it gives a partition up. That partition's records may then be repeated.
+func checkOnce(group string, events []event) error {
+	slices.SortStableFunc(events, func(a, b event) int { return cmp.Compare(a.Timestamp, b.Timestamp) })
+	seen := map[string]int32{}
+	for _, e := range events {
+		if e.Name == "record_data" {
+			if _, found := seen[e.Value]; found {
+				return wrong("%s got %s twice although nothing had crashed", group, e.Value)
+			}
+			seen[e.Value] = e.Partition
+		} else if group == cooperative && strings.Contains(e.Error, "rebalance") {
+			for _, o := range e.Offsets {
+				maps.DeleteFunc(seen, func(_ string, partition int32) bool { return partition == o.Partition })
+			}
 		}
-		seen[e.Value] = true
 	}
 	return nil
 }

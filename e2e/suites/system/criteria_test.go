@@ -3,6 +3,7 @@ package system
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -63,11 +64,19 @@ func TestAGroupDoesNotPassWithoutEvidence(t *testing.T) {
 func TestCleanRestartsRepeatNoRecord(t *testing.T) {
 	t.Parallel()
 	a, b := record("a", 0), record("b", 1)
-	for output, isRight := range map[string]bool{a + b: true, a + b + a: false, a + record("a", 1): false} {
+	failed := func(why string, partition int) string {
+		return fmt.Sprintf(`{"name":"offsets_committed","error":%q,"offsets":[{"partition":%d}]}`+"\n", why, partition)
+	}
+	for output, passes := range map[string][]string{
+		a + b: {static, cooperative}, a + failed("in a rebalance", 1) + a: {cooperative},
+		a + b + a: nil, a + record("a", 1): nil, a + failed("in a rebalance", 2) + a: nil, a + failed("timeout", 1) + a: nil,
+	} {
 		var d driver
 		fmt.Fprint(&d, output)
-		if err := checkOnce("g", d.events); errors.Is(err, errWrong) == isRight {
-			t.Errorf("got %v for\n%s", err, output)
+		for _, group := range []string{static, cooperative} {
+			if err := checkOnce(group, d.events); errors.Is(err, errWrong) == slices.Contains(passes, group) {
+				t.Errorf("%s: got %v for\n%s", group, err, output)
+			}
 		}
 	}
 }

@@ -27,6 +27,7 @@ type event struct {
 	Timestamp int64
 	Name      string
 	Success   bool
+	Error     string
 	Value     string
 	position
 	Offsets    []position // of offsets_committed
