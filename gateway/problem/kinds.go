@@ -409,7 +409,7 @@ var kinds = []Kind{
 	{
 		Name: "parked-purged", Acceptable: true, Manual: "develop/undelivered.md",
 		Says: "A purge of the queue {name} in vhost {vhost} has also dropped {messages} from __undelivered, which its response did not count.",
-		Step: "Before the next purge, run 'polylog queue purge -dry-run', and recover the messages that you need from __undelivered.",
+		Step: "Before the next purge, run 'polylog queue purge QUEUE -dry-run', and recover the messages that you need from __undelivered.",
 	},
 	{
 		Name: "unsorted", Acceptable: true, Manual: "develop/topics.md#auto-created-implicit-topics",
