@@ -105,7 +105,7 @@ func (r *Router) CompareBindings(queues, topics []*topic.Topic) (warnings []stri
 		}
 	}
 	if overlap == "" {
-		if overlap = r.overlapOfKeys(topics); overlap != "" {
+		if overlap = r.findOverlap(topics); overlap != "" {
 			warnings = append(warnings, overlap)
 		}
 	}
@@ -117,11 +117,12 @@ func describeMessages(exchange string, keys keyPattern, fate string) string {
 }
 
 func reachBoth(a, b string) string {
-	return fmt.Sprintf("reach both %q and %q, so the group gets them twice", a, b)
+	return fmt.Sprintf("can reach both %q and %q, so that the group gets them twice", a, b)
 }
 
-// overlapOfKeys finds two topics whose bindings share a key that neither binding spells out.
-func (r *Router) overlapOfKeys(topics []*topic.Topic) string {
+// findOverlap finds two topics whose bindings share a key that the probes have missed. It assumes
+// that selectors match, and that headers match unless they contradict each other.
+func (r *Router) findOverlap(topics []*topic.Topic) string {
 	type route struct {
 		keys keyPattern
 		to   *topic.Topic
@@ -129,9 +130,9 @@ func (r *Router) overlapOfKeys(topics []*topic.Topic) string {
 	s, earlier := detourSearch{graph: r.graphOf(topics[0].Namespace)}, map[*exchange][]route{}
 	for _, t := range topics {
 		entrances, _ := s.entrances(t, nil)
-		for _, e := range slices.DeleteFunc(entrances, func(e entrance) bool { return !e.always }) {
+		for _, e := range slices.DeleteFunc(entrances, func(e entrance) bool { return !e.byContent }) {
 			for _, other := range earlier[e.exchange] {
-				if other.to != t && s.step() && other.keys.overlaps(e.keys) {
+				if other.to != t && s.step() && other.keys.overlaps(e.keys) && !s.headersSeparate(other.to, t) {
 					return describeMessages(e.exchange.Name, e.keys.narrow(other.keys), reachBoth(other.to.Name, t.Name))
 				}
 			}
@@ -139,6 +140,29 @@ func (r *Router) overlapOfKeys(topics []*topic.Topic) string {
 		}
 	}
 	return ""
+}
+
+// headersSeparate reports whether no headers can match the bindings of both topics.
+func (s *detourSearch) headersSeparate(a, b *topic.Topic) bool {
+	ofB := s.requiredHeaders(b)
+	for _, p := range s.requiredHeaders(a) {
+		if slices.ContainsFunc(ofB, func(other path) bool { return s.step() && !contradict(p, other) }) {
+			return false
+		}
+	}
+	return true
+}
+
+// requiredHeaders returns the paths of a topic's bindings. An empty path requires no header.
+func (g *graph) requiredHeaders(t *topic.Topic) (all []path) {
+	for _, b := range g.boundTo(idText(t.ID)) {
+		paths := []path{nil}
+		if b.from.matches == Headers {
+			paths, _ = headerPaths(b.Arguments) // Bind has checked them
+		}
+		all = append(all, paths...)
+	}
+	return all
 }
 
 // probesOf returns the bindings whose keys CompareBindings tries. A topic that routes by partition

@@ -42,7 +42,9 @@ type entrance struct {
 	exchange *exchange
 	keys     keyPattern
 	always   bool // all of these publishes reach it without a detour
-	isDetour bool
+	// byContent is like always, except that headers and selectors can exclude some publishes.
+	byContent bool
+	isDetour  bool
 }
 
 type detourSearch struct {
@@ -131,7 +133,7 @@ func (s *detourSearch) entrances(t *topic.Topic, rules []DeadLetterRule) (all []
 			}
 		}
 	}
-	follow(s.intoTopic(t), entrance{keys: anyKey, always: true}, "")
+	follow(s.intoTopic(t), entrance{keys: anyKey, always: true, byContent: true}, "")
 	for i := 0; i < len(all) && s.step(); i++ {
 		e := all[i]
 		follow(s.intoExchange(e.exchange), e, via[e])
@@ -156,8 +158,9 @@ func (b *edge) before(next entrance) (e entrance, passes bool) {
 		return e, false
 	}
 	e = entrance{exchange: b.from, keys: next.keys.narrow(bound), isDetour: next.isDetour}
-	byKeyAlone := !b.isAlternate && b.Arguments.IsEmpty() && (kind == Fanout || kind == Topic || kind == Direct && bound.isLiteral())
-	e.always = next.always && byKeyAlone && bound.covers(e.keys) && next.keys.covers(e.keys)
+	matchesAlone := !b.isAlternate && (kind == Fanout || kind == Topic || kind == Headers || kind == Direct && bound.isLiteral())
+	e.byContent = next.byContent && matchesAlone && bound.covers(e.keys) && next.keys.covers(e.keys)
+	e.always = next.always && e.byContent && kind != Headers && b.Arguments.IsEmpty()
 	return e, true
 }
 

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 func TestPatternsOverlapIfTheRouterMatchesAKeyWithBoth(t *testing.T) {
@@ -32,6 +34,33 @@ func TestPatternsOverlapIfTheRouterMatchesAKeyWithBoth(t *testing.T) {
 			if got := keyPattern(a).overlaps(keyPattern(b)); got != want {
 				t.Errorf("%q and %q overlap: got %v", a, b, got)
 			}
+		}
+	}
+}
+
+func TestTopicsOverlapByHeadersAndSelectors(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		kind     Type
+		a, b     []any
+		overlaps bool
+	}{
+		"different headers":       {Headers, []any{"type", "order"}, []any{"region", "eu"}, true},
+		"different values":        {Headers, []any{"type", "order", "region", "eu"}, []any{"type", "refund"}, false},
+		"one value":               {Headers, []any{"type", "order", "region", "eu"}, []any{"type", "order"}, true},
+		"any value":               {Headers, []any{"type", nil}, []any{"type", "refund"}, true},
+		"any of two headers":      {Headers, []any{argMatch, "any", "type", "order", "region", "eu"}, []any{"type", "refund"}, true},
+		"any of one header":       {Headers, []any{argMatch, "any", "type", "order"}, []any{"type", "refund"}, false},
+		"selectors":               {Fanout, []any{ArgSelector, "total > 5"}, []any{ArgSelector, "total > 9"}, true},
+		"a share of the messages": {Random, nil, nil, false},
+	} {
+		s := newStand(t)
+		s.declare("events", c.kind)
+		queues, topics := []*topic.Topic{s.queue("billing")}, []*topic.Topic{s.add(kafkaSpec("a")), s.add(kafkaSpec("b"))}
+		s.bind("events", "a", "", c.a...)
+		s.bind("events", "b", "", c.b...)
+		if _, overlap := s.CompareBindings(queues, topics); (overlap != "") != c.overlaps {
+			t.Errorf("%s: the overlap is %q", name, overlap)
 		}
 	}
 }

@@ -45,6 +45,16 @@ func headerPaths(arguments message.Table) ([]path, error) {
 	return slices.Collect(slices.Chunk(terms, 1)), nil
 }
 
+// contradict reports whether two paths require different values of one header.
+func contradict(a, b path) bool {
+	return slices.ContainsFunc(a, func(term string) bool {
+		name := term[:1+int(term[0])]
+		return term != name && slices.ContainsFunc(b, func(other string) bool {
+			return other != name && other != term && strings.HasPrefix(other, name)
+		})
+	})
+}
+
 type headerTerms struct {
 	list []string // borrowed from text
 	text []byte

@@ -359,7 +359,7 @@ func TestCutoverWarnsOfDifferentBindings(t *testing.T) {
 		s.bindKeys("amq.direct", "wide", "a", "c")
 		done, err := s.find("q").CutOver(s.t.Context(), Cutover{Move: Move{Group: "g", DryRun: true, Force: true}, Topics: []string{"wide", "a"}})
 		s.check(err)
-		s.expectSentences(done.Warnings, `"a" reach both "a" and "wide"`, `"b" can miss all`, `"c" can reach "wide" without`)
+		s.expectSentences(done.Warnings, `"a" can reach both "a" and "wide"`, `"b" can miss all`, `"c" can reach "wide" without`)
 		s.emit("a1")
 		s.expectInOrder("q", "a1")
 	})

@@ -69,7 +69,7 @@ func (v *View) describeRules(t *topic.Topic) (d Description, err error) {
 	d = Description{Type: "classic", DeliveryLimit: r.limit, Consumers: v.countConsumers(t.ID)}
 	if r.counted {
 		d.Type = "quorum"
-	} else if r.stream || !t.IsQueue() && t.Arguments == nil {
+	} else if r.stream || isPlainTopic(t) {
 		d.Type = typeStream
 	}
 	d.Arguments, err = argumentsOf(t)
