@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/xdg-go/scram"
+	"golang.org/x/crypto/bcrypt"
 
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/logstore"
@@ -203,6 +204,22 @@ func TestOnlyASubjectHasOtherSpellings(t *testing.T) {
 		setHash(t, l, "street=x", guestHash, RabbitSHA256)
 		if _, err := l.Certificate("STREET=x", local); (err == nil) != want {
 			t.Errorf("by %s: %v", from, err)
+		}
+	}
+}
+
+func TestTheDefaultGuestIsNoLoginHoweverItIsWritten(t *testing.T) {
+	t.Parallel()
+	hashed := func(password string) string {
+		hash, _ := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
+		return `password_hash: "` + string(hash) + `"`
+	}
+	for fields, isLogin := range map[string]bool{
+		"password: guest": false, "password: guest, tags: [administrator]": false, hashed("guest"): false,
+		"password: other": true, hashed("other"): true, hashed("guest") + ", loopback_only: false": true,
+	} {
+		if openLogins(t, "[{name: guest, "+fields+"}]").Table().HasLogins() != isLogin {
+			t.Errorf("guest with %s is a login: %v", fields, !isLogin)
 		}
 	}
 }

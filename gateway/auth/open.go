@@ -7,6 +7,8 @@ import (
 	"reflect"
 	"time"
 
+	"golang.org/x/crypto/bcrypt"
+
 	"github.com/polylog-broker/polylog/gateway/auth/oauth"
 	"github.com/polylog-broker/polylog/gateway/config"
 	"github.com/polylog-broker/polylog/internal/extauth"
@@ -45,7 +47,7 @@ func Open(o Options) (*Logins, error) {
 	if table.Now == nil {
 		table.Now = time.Now
 	}
-	table.Anonymous.HasOnlyGuest = reflect.DeepEqual(c.Users, config.Default().Users)
+	table.Anonymous.HasOnlyGuest = isOnlyDefaultGuest(c.Users)
 	if c.Set()["users"] == "" && table.Anonymous.HasOnlyGuest {
 		table.Guest = &access.User{Name: config.GuestUser, Tags: []string{access.TagAdministrator}, Hash: guestHash, Algorithm: RabbitSHA256}
 	} else {
@@ -64,6 +66,21 @@ func Open(o Options) (*Logins, error) {
 		return nil, err
 	}
 	return l, nil
+}
+
+// isOnlyDefaultGuest reports whether the users equal the default, however they are written.
+// `polylog config` prints the password as a hash.
+func isOnlyDefaultGuest(users []config.User) bool {
+	if len(users) != 1 {
+		return false
+	}
+	u, guest := users[0], config.Default().Users[0]
+	hash := u.PasswordHash
+	if hash != "" {
+		u.Password, u.PasswordHash = guest.Password, ""
+	}
+	u.Tags, guest.Tags = tagsOf(u), tagsOf(guest)
+	return reflect.DeepEqual(u, guest) && (hash == "" || bcrypt.CompareHashAndPassword([]byte(hash), []byte(guest.Password)) == nil)
 }
 
 // settingsFile returns the file in which the users are configured, or else the vhosts.

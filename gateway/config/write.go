@@ -67,12 +67,8 @@ func (w *writer) lostLogins(c *Config) {
 	if len(hashed) > 0 {
 		w.line(0, "# These users need their password instead of its hash to log in to MQTT with SCRAM: %s", flow(hashed))
 	}
-	switch {
-	case c.sources["users"] != "":
-	case c.Container.Guess:
+	if c.sources["users"] == "" && c.Container.Guess {
 		w.line(0, "# Remove users to admit guest and anonymous clients from the container's host.")
-	default:
-		w.line(0, "# Remove users to admit anonymous clients.")
 	}
 }
 
