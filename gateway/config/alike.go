@@ -15,7 +15,7 @@ var alike = []string{
 	"queue.counter_headers", "undelivered.time", "undelivered.bytes", "storage.pinned_revision", "storage.erase_after",
 	"tier.default", "tier.local_time", "tier.object_min", "tier.keep", "tier.snapshot_interval",
 	"cluster.replicas", "cluster.stream_bytes", "cluster.backlog_bytes", "cluster.gone_after",
-	"queue.ack_policy", "retention.time", "retention.bytes", "retention.tombstones", "group.offsets_retention",
+	"retention.time", "retention.bytes", "retention.tombstones", "group.offsets_retention",
 	"kafka.auto_create_topics", "kafka.partitions", "kafka.producer_retention",
 	"kafka.transaction_timeout_max", "kafka.transactional_id_retention",
 	"mqtt.partitions", "mqtt.session_expiry_max", "queue.requeue", "vhosts", "remotes",
@@ -30,6 +30,9 @@ func (c *Config) Alike() map[string]string {
 			values[s.key] = s.to.text()
 		}
 	}
+	// 1.0.0-rc.1 has another default, and its nodes would advise an upgraded node to go back to it.
+	// They compare only equal names, so the name differs from the key.
+	values["the setting queue.ack_policy"] = c.Queue.AckPolicy
 	values["users"] = digestOf(c.Users)
 	roleSum := sha256.Sum256([]byte(roles{&c.Roles}.text()))
 	values["roles"] = fmt.Sprintf("%d with the digest %x", len(c.Roles), roleSum[:4])

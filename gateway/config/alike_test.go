@@ -1,6 +1,9 @@
 package config
 
-import "testing"
+import (
+	"maps"
+	"testing"
+)
 
 func TestSettingsThatNodesCompareExist(t *testing.T) {
 	values := Default().Alike()
@@ -22,5 +25,14 @@ func TestNodesCompareTheirUsersWithoutPasswords(t *testing.T) {
 		if digest(ann, bob) == digest(ann, other) {
 			t.Errorf("%+v passes for bob", other)
 		}
+	}
+}
+
+func TestTheAckPolicyIsNotComparedWithThatOfOlderNodes(t *testing.T) {
+	t.Parallel()
+	c := Default()
+	c.Queue.AckPolicy = "delete"
+	if _, has := c.Alike()["queue.ack_policy"]; has || maps.Equal(c.Alike(), Default().Alike()) {
+		t.Errorf("the nodes compare %v", c.Alike())
 	}
 }

@@ -382,7 +382,7 @@ func TestEveryFieldHasAKey(t *testing.T) {
 	walk = func(v reflect.Value, name string) {
 		for i := range v.NumField() {
 			f := v.Type().Field(i)
-			if !f.IsExported() || f.Name == "Warnings" || f.Name == "Followed" || f.Name == "OldImage" {
+			if !f.IsExported() || f.Name == "Warnings" || f.Name == "OldDefaults" || f.Name == "Followed" || f.Name == "OldImage" {
 				continue
 			}
 			if f.Type.Kind() == reflect.Struct {
@@ -586,5 +586,20 @@ func TestASavedConfigurationWithARemovedKeyStillLoads(t *testing.T) {
 	c := load(t, file, []string{"POLYLOG_KAFKA_PROTECT_QUEUES=true"}, Override{Key: "kafka.protect_queues", Value: "true", From: "--set"})
 	if len(c.Warnings) != 3 {
 		t.Errorf("the warnings are %q", c.Warnings)
+	}
+}
+
+func TestOnlyTheFileKeepsOldDefaults(t *testing.T) {
+	t.Parallel()
+	file := writeFile(t, "queue: {ack_policy: delete}\ncluster: {tls: false, serve_alone: true}\n")
+	const node = "POLYLOG_NODE=n1 POLYLOG_CLUSTER_LISTEN=127.0.0.1:7000 POLYLOG_CLUSTER_SEEDS=127.0.0.1:7000,127.0.0.1:7001 POLYLOG_CLUSTER_SECRET=only-for-this-test"
+	for environ, want := range map[string]string{
+		"":                                "queue.ack_policy: delete",
+		"POLYLOG_QUEUE_ACK_POLICY=delete": "",
+		node:                              "cluster.tls: false, cluster.serve_alone: true, queue.ack_policy: delete",
+	} {
+		if got := strings.Join(load(t, file, strings.Fields(environ)).OldDefaults, ", "); got != want {
+			t.Errorf("with %q, the old defaults are %q", environ, got)
+		}
 	}
 }

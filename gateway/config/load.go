@@ -43,6 +43,7 @@ func Load(file string, environ []string, flags []Override) (*Config, error) {
 		}
 		l.readFile(file, text)
 	}
+	inFile := c.Set()
 	l.readEnv(env)
 	for _, f := range flags {
 		s, known := find(rows, f.Key)
@@ -57,7 +58,22 @@ func Load(file string, environ []string, flags []Override) (*Config, error) {
 	if err := errors.Join(l.errs...); err != nil {
 		return nil, err
 	}
+	c.findOldDefaults(inFile)
 	return c, nil
+}
+
+// findOldDefaults notes the unsafe defaults of earlier releases that the file keeps in effect, as a
+// saved output of `polylog config` does. A variable or a flag is always the operator's choice.
+func (c *Config) findOldDefaults(inFile map[string]string) {
+	note := func(key, value string, applies bool) {
+		if applies && inFile[key] != "" && inFile[key] == c.sources[key] {
+			c.OldDefaults = append(c.OldDefaults, key+": "+value)
+		}
+	}
+	isNode := c.Cluster.Listen != ""
+	note("cluster.tls", "false", isNode && !c.Cluster.TLS.Enabled && len(c.Cluster.NATS) == 0)
+	note("cluster.serve_alone", "true", isNode && c.Cluster.ServeAlone)
+	note("queue.ack_policy", "delete", c.Queue.AckPolicy == "delete")
 }
 
 // loader collects the errors, so that an operator sees all of them at once.

@@ -147,6 +147,11 @@ var kinds = []Kind{
 		Step: "Make sure that this CA signs only node certificates.",
 	},
 	{
+		Name: "old-default", Acceptable: true, Manual: "operate/upgrading.md#changed-defaults",
+		Says: "The configuration file keeps unsafe defaults of an earlier release ({detail}).",
+		Step: "Delete these lines once all nodes are upgraded. For cluster.tls, restart all nodes together.",
+	},
+	{
 		Name: "old-rights", Acceptable: true, Manual: "releases/older.md#from-030",
 		Says: "The log has {users} from 0.3.0, which may have granted broader permissions than intended.",
 		Step: "Review the permissions with the four checks in the manual.",

@@ -28,6 +28,9 @@ func findWeakSettings(l *problemList, c *config.Config) {
 	if c.Cluster.TLS.Enabled && c.Cluster.TLS.CA != "" && c.Cluster.Listen != "" {
 		l.report("node-ca", problem.Facts{})
 	}
+	if len(c.OldDefaults) > 0 {
+		l.report("old-default", problem.Facts{Detail: strings.Join(c.OldDefaults, ", ")})
+	}
 	if c.Kafka.Producers < producerRetries {
 		l.report("producer-retention", problem.Facts{Detail: config.FormatDuration(c.Kafka.Producers)})
 	}
