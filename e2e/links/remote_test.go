@@ -373,6 +373,8 @@ func TestACopyOfABrokerLeavesItsShovelsQueueAlone(t *testing.T) {
 	first.awaitLinks(running)
 	admin.LoginSays(t, first.b, "backup "+dir, 0)
 	second := siteOf(t, harness.Start(t, harness.Options{Alone: true, Dir: dir, Env: []string{remotesEnv(there.amqp)}}))
+	second.awaitLinks(`"state":"waiting"`, "polylog tier adopt")
+	admin.LoginSays(t, second.b, "tier adopt", 0)
 	second.awaitLinks(`"state":"waiting"`, "a restored copy")
 	admin.LoginSays(t, second.b, "link delete s", 0)
 	second.awaitLog("another consumer may be using it")

@@ -47,7 +47,7 @@ func TestACleanStopUploadsASnapshotThatAnAdoptionKeeps(t *testing.T) {
 	client.PublishConfirmed(t, conn, "jobs", "last")
 	must(t, b.Stop())
 	client.ExpectConsumed(t, client.DialAMQP(t, promote(t, env)), "jobs", []string{"last"})
-	admin.LoginSays(t, behind, "tier adopt", 1, "has run since this broker was restored")
+	admin.LoginSays(t, behind, "tier adopt", 1, "may still be running")
 	admin.LoginSays(t, behind, "tier adopt -force", 0, "is newer than", "tier restore -snapshot")
 
 	dir := t.TempDir()
@@ -155,7 +155,7 @@ func TestAReplacedPrimaryStandsDown(t *testing.T) {
 
 	// The second one learns only at its start that it was replaced too.
 	third := promote(t, env[:2])
-	admin.LoginSays(t, third, "tier adopt", 0)
+	admin.LoginSays(t, third, "tier adopt -force", 0)
 	must(t, second.Begin())
 	awaitNotReady(t, second, "replaced this one")
 	time.Sleep(10 * time.Second)

@@ -63,11 +63,11 @@ func tierCalls() []apiCall {
 			}),
 		},
 		{
-			name: "tier adopt", summary: "make this broker the owner of the bucket", define: tierAdopt,
-			about: "A restored, copied or relocated broker treats its bucket as read-only. This command re-enables uploads and\n" +
-				"deletions. Use it only if no other copy of the broker will run again: the previous owner stops\n" +
-				"uploading, stops its remote links and reports not ready. Its newer snapshots, and objects that only it\n" +
-				"needs, are deleted after tier.keep.",
+			name: "tier adopt", summary: "let a restored broker take over the bucket and the remote links", define: tierAdopt,
+			about: "A restored, copied or relocated broker treats its bucket as read-only. A restored broker's remote links\n" +
+				"wait, even without a bucket. This command ends both. Use it only if no other copy of the broker will\n" +
+				"run again: the bucket's previous owner stops uploading, stops its remote links and reports not ready.\n" +
+				"Its newer snapshots, and objects that only it needs, are deleted after tier.keep.",
 		},
 		{
 			name: "tier retire", summary: "disconnect a cluster's clients and upload a final snapshot", define: tierRetire,
@@ -82,7 +82,7 @@ func tierPath(parts ...string) string {
 }
 
 func tierAdopt(fs *flag.FlagSet) apiAction {
-	force := fs.Bool("force", false, "adopt the bucket even if required objects are missing, or its owner has run since the restore or switchover")
+	force := fs.Bool("force", false, "adopt the bucket even if required objects are missing, or its owner may still be running")
 	return func(r *apiRequest) error {
 		answer, err := r.send(http.MethodPost, fmt.Sprintf("%s?force=%t", tierPath("adopt"), *force), nil)
 		if err != nil {
@@ -91,7 +91,7 @@ func tierAdopt(fs *flag.FlagSet) apiAction {
 		if adopted := new(tiering.Adopted); json.Unmarshal(answer, adopted) == nil && adopted.Warning != "" {
 			fmt.Fprintln(r.Stderr, "warning:", printable.Line(adopted.Warning))
 		}
-		return printLine("this broker owns the bucket now")(r.Stdout, nil)
+		return printLine("this broker is the owner now")(r.Stdout, nil)
 	}
 }
 

@@ -20,7 +20,7 @@ const dialTimeout = 15 * time.Second
 
 // errUnadopted keeps a restored test copy of a broker from consuming or resending the primary's
 // messages.
-var errUnadopted = errors.New("the broker was started from a standby or a snapshot, and does not connect to remote brokers until you run 'polylog tier adopt'")
+var errUnadopted = errors.New("a restored broker does not connect to remote brokers; if it replaces the original, run 'polylog tier adopt'")
 
 // unlistedError means that the broker is not allowed to connect to a remote's address.
 type unlistedError string

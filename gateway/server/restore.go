@@ -21,6 +21,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/producer"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
 	"github.com/polylog-broker/polylog/viewlayer/session"
+	"github.com/polylog-broker/polylog/viewlayer/tier"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 	"github.com/polylog-broker/polylog/viewlayer/transaction"
 )
@@ -64,6 +65,12 @@ func (g *Gateway) recordRestore(ctx context.Context, s *logstore.Store) error {
 	dir := g.plan.store.Dir
 	if _, hasServed := s.Get(clusterKey); !hasServed || !restored.IsPending(dir) {
 		return nil
+	}
+	if len(g.opts.Config.Remotes) > 0 { // the original may still run, and its links would lose messages to these
+		if err := tier.RequireAdoption(ctx, s); err != nil {
+			return fmt.Errorf("recording the restore: %w", err)
+		}
+		g.log.Warn("the log was restored, so links do not connect to remote brokers until you run 'polylog tier adopt'")
 	}
 	topics := topic.Open(topic.Options{Store: s, Now: g.now, NewID: randomID})
 	if err := epoch.SkipOffsets(ctx, topics, 0); err != nil { // even if this start records no event

@@ -8,6 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/restored"
 	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/viewlayer/tier"
 )
 
 func TestARestoreIsRecordedOnce(t *testing.T) {
@@ -71,5 +72,18 @@ func TestARestoreOnAFullDiskIsNotRecordedAtTheNextStart(t *testing.T) {
 	}
 	if at := launch(t, Options{Config: c}).restoredAt(); !at.IsZero() {
 		t.Errorf("the next start has recorded a restore at %v", at)
+	}
+}
+
+func TestARestoredBrokerWithRemotesAwaitsAdoption(t *testing.T) {
+	t.Parallel()
+	for remotes, want := range map[string]bool{"[]": false, `["127.0.0.1:1"]`: true} {
+		c := configure(t, settings{"remotes": remotes})
+		if err := errors.Join(launch(t, Options{Config: c}).end(), restored.Mark(c.Data)); err != nil {
+			t.Fatal(err)
+		}
+		if tier.AwaitsAdoption(launch(t, Options{Config: c}).store) != want {
+			t.Errorf("with the remotes %s, the links wait: %v", remotes, !want)
+		}
 	}
 }

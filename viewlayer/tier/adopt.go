@@ -1,6 +1,7 @@
 package tier
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,8 +21,8 @@ func (e *IncompleteError) Error() string {
 	return fmt.Sprintf("the bucket lacks %d of the %d objects that this broker needs", e.Missing, e.Of)
 }
 
-// ErrOwnerRuns means that the bucket's owner has written to it since this copy was restored.
-var ErrOwnerRuns = errors.New("the bucket's owner has run since this broker was restored")
+// ErrOwnerRuns means that the bucket does not show that its owner has stopped.
+var ErrOwnerRuns = errors.New("the bucket's owner may still be running")
 
 // needs holds the objects and packs that have live records, by name.
 type needs map[string]logstore.RemoteObject
@@ -61,6 +62,9 @@ func roundInName(cluster, name string) uint64 {
 // last snapshots can still arrive, and must not outrank the new ones. The gap covers several days
 // of snapshots.
 const adoptionGap = 1_000_000
+
+// silenceMargin allows for an owner's restart, and for a difference between two sites' clocks.
+const silenceMargin = time.Minute
 
 // Adopt makes this copy of the log the owner of the bucket. The former owner notices this before
 // its next deletion, and keeps uploading for at most confirmedFor. Objects that only the former
@@ -107,8 +111,8 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 		if err != nil {
 			return r, err
 		}
-		if restored := o.opts.Restored; !force && !r.knows(m) && r.Time.Before(restored) && m.Time.After(restored) {
-			return r, fmt.Errorf("%w, most recently at %s in %s", ErrOwnerRuns, m.Time.UTC().Format(time.RFC3339), m.Home)
+		if !force && o.mayOwnerRun(r, m) {
+			return r, fmt.Errorf("%w: it last wrote at %s in %s", ErrOwnerRuns, m.Time.UTC().Format(time.RFC3339), m.Home)
 		}
 		// A bucket replica's round can be so old that a copy of the log recognizes it.
 		if AwaitsAdoption(o.store) || o.isCopied(r) || !r.knows(m) || highest > r.Number {
@@ -137,6 +141,19 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 		o.log.Warnf("cannot determine the age of the bucket's snapshot until the next snapshot is taken: %v", err)
 	}
 	return nil
+}
+
+// mayOwnerRun reports whether this log is a copy whose original may still run. A running owner
+// writes a round with each snapshot and sweep, so it counts as stopped once it has missed two. It
+// must also have written none since the restore, because the adoption discards that data.
+func (o *Owner) mayOwnerRun(r round, m mark) bool {
+	isOwner := r.knows(m) && r.Home == o.opts.Home && !AwaitsAdoption(o.store)
+	if isOwner || !o.isCopied(r) {
+		return false
+	}
+	pause := min(cmp.Or(o.opts.SnapshotInterval, sweepInterval), sweepInterval)
+	hasRunSince := r.Time.Before(o.opts.Restored) && m.Time.After(o.opts.Restored)
+	return hasRunSince || o.opts.Now().Sub(m.Time) < 2*pause+silenceMargin
 }
 
 // noteNewestSnapshot makes Status report the bucket's newest snapshot. A restored log knows only

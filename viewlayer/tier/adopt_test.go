@@ -1,6 +1,7 @@
 package tier
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -165,4 +166,32 @@ func TestOnlyAnAdoptionReplacesTheOwner(t *testing.T) {
 	s.bucket.Set(buckettest.None)
 	s.must(primary.Adopt(t.Context(), false))
 	expect("an owner that has adopted the bucket again", primary, false)
+}
+
+func TestACopyAdoptsWithoutForceOnlyFromASilentOwner(t *testing.T) {
+	s := newSite(t)
+	primary := s.newLogWithSnapshots()
+	restore := func() *logCopy {
+		c, _ := s.restore(primary.snapshot())
+		s.pass(time.Second)
+		c.opts.Restored, c.opts.SnapshotInterval = c.opts.Now(), 15*time.Minute
+		return c
+	}
+	expectRefused := func(what string, c *logCopy) {
+		t.Helper()
+		if err := c.Adopt(t.Context(), false); !errors.Is(err, ErrOwnerRuns) {
+			t.Fatalf("%s adopts the bucket with %v", what, err)
+		}
+	}
+	early := restore()
+	expectRefused("a rehearsal before the owner's next snapshot", early)
+	expectRefused("a copied directory", primary.copyTo("b", s.bucket))
+	s.pass(time.Minute)
+	late := restore()
+	s.pass(30 * time.Minute)
+	expectRefused("a rehearsal whose owner is late", late)
+	s.pass(silenceMargin)
+	expectRefused("a copy that is older than the owner's last snapshot", early)
+	s.must(late.Adopt(t.Context(), false))
+	s.must(late.Adopt(t.Context(), false))
 }

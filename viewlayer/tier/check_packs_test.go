@@ -94,7 +94,7 @@ func TestAdoptionCountsPacksAndPassesTheirRounds(t *testing.T) {
 	commit(0, 1)
 	u.must(u.site.bucket.Put(t.Context(), packsOf("id")+"70/1-OTHER", []byte{1}))
 	c := u.copyTo("b", u.site.bucket)
-	if c.must(c.Adopt(t.Context(), false)); c.Status().Round <= 70 {
+	if c.must(c.Adopt(t.Context(), true)); c.Status().Round <= 70 {
 		t.Errorf("the adoption begins round %d", c.Status().Round)
 	}
 	u.must(u.site.bucket.Delete(t.Context(), name))

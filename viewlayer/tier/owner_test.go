@@ -232,7 +232,7 @@ func TestAdoptionLeavesTheFormerOwnerTimeToReturn(t *testing.T) {
 	onlyFirst := c.upload()
 
 	// The other copy gives up an object while it is the owner, and the first one takes over again.
-	s.must(other.Adopt(t.Context(), false))
+	s.must(other.Adopt(t.Context(), true))
 	c.expectOwns(false)
 	other.kill(both)
 	other.sweepAfter(0)

@@ -792,9 +792,9 @@ paths:
   /tier/adopt:
     post:
       operationId: adoptTier
-      summary: Make this broker the owner of the bucket
+      summary: Let a restored broker take over the bucket and the remote links
       parameters:
-        - {name: force, in: query, schema: {type: boolean}, description: Adopt even if objects are missing or a switchover is complete.}
+        - {name: force, in: query, schema: {type: boolean}, description: Adopt even if objects are missing or the owner may still be running.}
       responses:
         "200":
           description: Done, but the bucket has a snapshot that is newer than this broker's data.

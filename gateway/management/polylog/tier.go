@@ -21,7 +21,7 @@ import (
 func tierRoutes(with binder) []api.Route {
 	return []api.Route{
 		{Method: get, Path: "polylog/tier", Tag: access.TagMonitoring, Serve: with(onTier(plain((*call).tierStatus)))},
-		{Method: post, Path: "polylog/tier/adopt", Tag: admin, Serve: with(onTier(adopt)), Long: true},
+		{Method: post, Path: "polylog/tier/adopt", Tag: admin, Serve: with(strict(adopt)), Long: true},
 		{Method: post, Path: "polylog/tier/retire", Tag: admin, Serve: with(onTier(plain((*call).retire))), Long: true},
 		{Method: post, Path: "polylog/tier/give-up", Tag: admin, Serve: with(onTier(giveUp)), Long: true, DryRun: true},
 		{Method: post, Path: "polylog/tier/check", Tag: admin, Serve: with(onTier(plain(beginJob(tiering.Check))))},
@@ -37,11 +37,15 @@ func onTier(read func(*httpcall.Parameters) action) action {
 		act := read(p)
 		return func(c *call) (any, error) {
 			if c.Stats.Tier == nil {
-				return nil, httpcall.Refuse(http.StatusConflict, "tiered storage is off, because this node's tier.url is not set")
+				return nil, refuseWithoutTier()
 			}
 			return act(c)
 		}
 	})
+}
+
+func refuseWithoutTier() error {
+	return httpcall.Refuse(http.StatusConflict, "tiered storage is off, because this node's tier.url is not set")
 }
 
 func (c *call) tierStatus() (any, error) {
@@ -71,6 +75,11 @@ func (c *call) tierStatus() (any, error) {
 func adopt(p *httpcall.Parameters) action {
 	force := p.Choice("force", "true", "false") == "true"
 	return func(c *call) (any, error) {
+		if c.Stats.Tier == nil && tier.AwaitsAdoption(c.Store) {
+			return api.NoContent, tier.AdoptWithoutBucket(c.Ctx, c.Store)
+		} else if c.Stats.Tier == nil {
+			return nil, refuseWithoutTier()
+		}
 		if !force && c.Stats.Tier.IsSwitchedOver(c.Ctx) {
 			return nil, httpcall.Refuse(http.StatusConflict, "cannot cancel the switchover, because another broker has already adopted the bucket; "+
 				"fail back with a standby, or stop that broker and use -force to continue without its data")
@@ -79,7 +88,7 @@ func adopt(p *httpcall.Parameters) action {
 		if errtype.Is[*tier.IncompleteError](err) {
 			return nil, httpcall.Refuse(http.StatusConflict, "%v; check tier.url, or adopt it anyway with -force", err)
 		} else if errors.Is(err, tier.ErrOwnerRuns) {
-			return nil, httpcall.Refuse(http.StatusConflict, "%v; a rehearsal must not adopt the bucket. To replace that broker and discard its newer data, stop it and use -force", err)
+			return nil, httpcall.Refuse(http.StatusConflict, "%v; a rehearsal must not adopt the bucket. To replace that broker and discard its newer data, make sure that it is stopped, and use -force", err)
 		}
 		if err == nil {
 			err = tiering.EndRetirement(c.Ctx, c.Store)
