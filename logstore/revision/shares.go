@@ -9,3 +9,6 @@ const (
 
 // DeletedSchemas is the revision from which a key keeps the ID of a permanently deleted schema.
 const DeletedSchemas = 12
+
+// FormerSchemaIDs is the revision from which a subject's version can have several IDs.
+const FormerSchemaIDs = 12

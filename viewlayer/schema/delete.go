@@ -75,10 +75,13 @@ func (c *change) delete(versions []Version, permanently bool) error {
 			continue
 		}
 		c.remove(c.versionsPrefix() + x.place())
-		c.remove(c.usesPrefix(x.ID) + x.place())
-		if !removed[x.ID] && !slices.ContainsFunc(c.Uses(x.ID, true), stays) {
-			removed[x.ID] = true
-			if err := c.removeSchema(x.ID); err != nil {
+		for _, id := range append(c.FormerIDs(x), x.ID) {
+			c.remove(c.usesPrefix(id) + x.place())
+			if removed[id] || slices.ContainsFunc(c.Uses(id, true), stays) {
+				continue
+			}
+			removed[id] = true
+			if err := c.removeSchema(id); err != nil {
 				return err
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/polylog-broker/polylog/logstore/revision"
 	"github.com/polylog-broker/polylog/viewlayer/internal/format"
 )
 
@@ -86,6 +87,19 @@ func (v Vhost) HighestID() int {
 	return numberAtEnd(head)
 }
 
+// FormerIDs returns the IDs that a version had before an import gave its schema another one. They
+// stay valid as long as the version exists, because records contain them.
+func (v Vhost) FormerIDs(x Version) []int {
+	s, err := v.Schema(x.ID)
+	if err != nil {
+		return nil
+	}
+	return slices.DeleteFunc(v.numbersBelow(v.digestPrefix(s.digest)), func(id int) bool {
+		_, isUsed := v.r.Store.Get(v.usesPrefix(id) + x.place())
+		return id == x.ID || !isUsed
+	})
+}
+
 var guidForm = regexp.MustCompile(`^([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})?$`)
 
 // importVersion is idempotent. It never changes the meaning of an ID, a GUID or a version.
@@ -111,9 +125,20 @@ func (c *change) importVersion(subject string, s *Schema, parsed format.Schema, 
 	for _, x := range c.All(subject+"\x00", true) {
 		if x.ID == s.ID && (x.Number == wanted || wanted <= 0 && !x.Deleted) {
 			return x, nil
-		} else if x.Number == wanted {
-			return Version{}, Refuse(NotPermitted, "version %d of the subject %s has another schema here", wanted, subject)
+		} else if x.Number != wanted {
+			continue
 		}
+		switch stored, err := c.Schema(x.ID); {
+		case err != nil:
+			return Version{}, err
+		case !slices.Equal(stored.digest, s.digest) || !stored.hasContractOf(s):
+			return Version{}, Refuse(NotPermitted, "version %d of the subject %s has another schema here", wanted, subject)
+		case slices.Contains(c.FormerIDs(x), s.ID):
+			return x, nil
+		case !c.r.Store.AllHaveRevision(revision.FormerSchemaIDs):
+			return Version{}, Refuse(NotPermitted, "version %d of the subject %s has another id here; upgrade all nodes first", wanted, subject)
+		}
+		// The version takes the imported ID, so that clients of both registries can read new records.
 	}
 	if wanted <= 0 {
 		wanted = c.nextNumber(subject)

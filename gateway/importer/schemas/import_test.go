@@ -66,6 +66,40 @@ func TestImportCopiesARegistryWithItsIDs(t *testing.T) {
 	}
 }
 
+func TestASchemaOfBothRegistriesKeepsBothIDs(t *testing.T) {
+	t.Parallel()
+	source, b, restored, ctx := launchRegistry(t), launchRegistry(t), launchRegistry(t), t.Context()
+	address, text := "http://"+source.Addresses()["schemas"], sr.Schema{Schema: `"int"`}
+	b.importSchemas(address, "/", false)
+	own, theirs := b.register(b.client(""), "counts", text).ID, source.register(source.client(""), "counts", text).ID
+	for i, want := range []int64{1, 1, 0} {
+		if added, left := b.importSchemas(address, "/", i == 0); added != want || left != nil {
+			t.Fatalf("run %d has added %v and left %q, want %d", i, added, left, want)
+		}
+	}
+	for range 2 {
+		restored.manage("POST", "definitions", b.manage("GET", "definitions", ""))
+	}
+	for _, b := range []registryBroker{b, restored} {
+		wantBoth := func(want int) {
+			t.Helper()
+			for _, id := range []int{own, theirs} {
+				if status, answer := b.call("GET", fmt.Sprint("/api/schemas/schemas/ids/", id), ""); status != want {
+					t.Errorf("the id %d gets %d %s, want %d", id, status, answer, want)
+				}
+			}
+		}
+		wantBoth(http.StatusOK)
+		if x := b.register(b.client(""), "counts", text); x.ID != theirs || x.Version != 1 {
+			t.Errorf("a serializer gets the id %d and the version %d, unlike at the source", x.ID, x.Version)
+		}
+		for _, how := range []sr.DeleteHow{sr.SoftDelete, sr.HardDelete} {
+			b.must(b.client("").DeleteSchema(ctx, "counts", 1, how))
+		}
+		wantBoth(http.StatusNotFound)
+	}
+}
+
 // importSchemas expects the warnings in their order.
 func (b registryBroker) importSchemas(source, vhost string, dryRun bool, warnings ...string) (added any, left []string) {
 	job := &importer.Job{DryRun: dryRun, Say: func(string) {}}

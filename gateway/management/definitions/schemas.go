@@ -26,6 +26,7 @@ type schemaEntry struct {
 	References []schema.Reference `json:"references"`
 	Schema     string             `json:"schema"`
 	Deleted    bool               `json:"deleted"`
+	Former     bool               `json:"former"` // a later entry has the version's current ID
 	// These are JSON texts. As objects they would not keep their bytes, which are compared.
 	Metadata string `json:"metadata"`
 	RuleSet  string `json:"ruleSet"`
@@ -50,19 +51,12 @@ func exportSchemas(c *api.Call, vhost string, sections map[string][]object) (err
 				add(other)
 			}
 		}
-		o := object{"vhost": vhost, "subject": x.Subject, "version": x.Number, "id": x.ID, "guid": s.GUID, "schemaType": s.Type, "schema": s.Text}
-		for name, text := range map[string]json.RawMessage{"metadata": s.Metadata, "ruleSet": s.RuleSet} {
-			if text != nil {
-				o[name] = string(text)
+		for _, id := range registry.FormerIDs(x) {
+			if former, missing := registry.Schema(id); missing == nil {
+				sections[schemasSection] = append(sections[schemasSection], schemaObject(vhost, x, former))
 			}
 		}
-		if s.References != nil {
-			o["references"] = s.References
-		}
-		if x.Deleted {
-			o["deleted"] = true
-		}
-		sections[schemasSection] = append(sections[schemasSection], o)
+		sections[schemasSection] = append(sections[schemasSection], schemaObject(vhost, x, s))
 	}
 	for _, x := range registry.All("", true) {
 		add(x)
@@ -82,6 +76,25 @@ func exportSchemas(c *api.Call, vhost string, sections map[string][]object) (err
 		sections[subjectsSection] = append(sections[subjectsSection], o)
 	}
 	return err
+}
+
+func schemaObject(vhost string, x schema.Version, s *schema.Schema) object {
+	o := object{"vhost": vhost, "subject": x.Subject, "version": x.Number, "id": s.ID, "guid": s.GUID, "schemaType": s.Type, "schema": s.Text}
+	for name, text := range map[string]json.RawMessage{"metadata": s.Metadata, "ruleSet": s.RuleSet} {
+		if text != nil {
+			o[name] = string(text)
+		}
+	}
+	if s.References != nil {
+		o["references"] = s.References
+	}
+	if x.Deleted {
+		o["deleted"] = true
+	}
+	if s.ID != x.ID {
+		o["former"] = true
+	}
+	return o
 }
 
 func (im *importing) readSchema(f *api.Fields) (func() error, error) {
@@ -112,7 +125,9 @@ func (im *importing) readSchema(f *api.Fields) (func() error, error) {
 		return nil, fmt.Errorf("the file gives the id %d to two schemas", e.ID)
 	}
 	isNew, err := registry.Foresee(im.Ctx, x, s, im.referenced(vhost, s, map[versionName]bool{}))
-	im.schemas[name], im.schemas[id] = s, s
+	if im.schemas[id] = s; !e.Former {
+		im.schemas[name] = s
+	}
 	im.countIf(isNew && err == nil, "schemas")
 	if !isNew {
 		return nil, err
