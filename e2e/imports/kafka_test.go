@@ -77,8 +77,18 @@ func TestClientsCreateNothingThatKafkaWouldLack(t *testing.T) {
 		return c.ProduceSync(t.Context(), &kgo.Record{Topic: "refunds"}).FirstErr()
 	}
 	m.finish()
-	follower := m.follow()
+	follower := m.importWith("-follow -back -topics orders.* -except-topics orders-own")
 	m.start("import status -may-move -topic orders -wait 1m").ends(0)
+	create := func(name string) error {
+		_, err := m.here.CreateTopic(t.Context(), 1, 1, nil, name)
+		return err
+	}
+	for name, want := range map[string]error{"orders": kerr.TopicAlreadyExists, "orders-new": kerr.PolicyViolation, "orders-own": nil, "other": nil} {
+		if err := create(name); !errors.Is(err, want) {
+			t.Errorf("the creator of %s gets %v, want %v", name, err, want)
+		}
+	}
+	m.start("topic create orders-local").ends(0, "will NOT get this topic's records")
 	if err := produce(); !errors.Is(err, kerr.UnknownTopicOrPartition) {
 		t.Errorf("a producer of a topic that Kafka lacks gets %v", err)
 	}
@@ -97,7 +107,7 @@ func TestClientsCreateNothingThatKafkaWouldLack(t *testing.T) {
 		t.Error("a schema that the old registry lacks is registered")
 	}
 	follower.stop()
-	must(t, errors.Join(produce(), register("refunds")))
+	must(t, errors.Join(produce(), register("refunds"), create("orders-new")))
 }
 
 // playScenes gives each scene a topic of its own on the same two brokers.

@@ -105,8 +105,9 @@ func (g *migrationGate) await(r *apiRequest, wait time.Duration, asJSON bool) er
 
 var importForget = apiCall{
 	name: "import forget", summary: "discard the state of a migration whose source was lost or reset",
-	about: `Deletes the state of a vhost's stopped imports, which clears the import-stopped problem. Queues, messages
-and running imports are not affected. If the source broker is intact, use -finish instead.
+	about: `Deletes the state of a vhost's stopped imports. That clears the import-stopped problem, and lets Kafka
+clients create topics and schemas again. Queues, messages and running imports are not affected. If the source
+broker is intact, run -finish first.
 
 ` + needsAdministrator,
 	define: func(fs *flag.FlagSet) apiAction {
@@ -151,7 +152,8 @@ func (g *migrationGate) inVhost(reports []importapi.Report) []importapi.Report {
 func checkMoves(reports []importapi.Report) error {
 	for _, m := range reports {
 		if m.IsLate {
-			return fmt.Errorf("an import %s of vhost %s has stopped, so its counts are outdated and messages wait", word(m.Kind), word(m.Vhost))
+			return fmt.Errorf("an import %s of vhost %s has stopped, so its counts are outdated and messages wait; "+
+				"restart it, or run `polylog import forget` if the migration is finished", word(m.Kind), word(m.Vhost))
 		}
 	}
 	return nil

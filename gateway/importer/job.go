@@ -75,11 +75,7 @@ func HasStatus(err error, status int) bool {
 }
 
 // Pattern filters names. A nil expression is ignored.
-type Pattern struct{ Only, Except *regexp.Regexp }
-
-func (p Pattern) Matches(name string) bool {
-	return (p.Only == nil || p.Only.MatchString(name)) && (p.Except == nil || !p.Except.MatchString(name))
-}
+type Pattern = importapi.Pattern
 
 // Sayf formats a line of progress, and passes it to Say.
 func (j *Job) Sayf(format string, args ...any) { j.Say(fmt.Sprintf(format, args...)) }

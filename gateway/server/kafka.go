@@ -51,6 +51,7 @@ func (g *Gateway) newKafka() *kafka.Server {
 	o.Gate, o.Router, o.Transactions = g.views.queues, g.views.router, g.views.transactions
 	o.Quotas, o.Epochs, o.CleanerBackoff = g.views.quotas, g.views.epochs, g.plan.retention
 	o.Queues, o.IsMigrating = g.views.queues, g.isMigratingFromKafka
+	o.MigratingTopics = func(vhost string) func(string) bool { return importstate.SelectedTopics(g.store, vhost) }
 	o.ClusterID, o.Advertise, o.Now, o.Logger = g.views.cluster, g.advertiser(), g.now, partLogger(g.log, "kafka")
 	o.Logins, o.Anonymous, o.Clients = g.views.logins, g.admitsAnonymousKafka, &g.clients
 	o.Vhost = func(conn net.Conn) string { return g.plan.kafkaAuth.vhosts.Of(g.kafkaListenerOf(conn).kafka.Name) }

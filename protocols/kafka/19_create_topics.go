@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,25 +65,36 @@ func (c *call) createTopics() {
 	}
 	nodes := c.server.replication(c.conn.net)
 	c.conn.work.Go(func() {
+		isMigrating := func(string) bool { return false }
+		if covered := c.server.opts.MigratingTopics; covered != nil {
+			isMigrating = covered(c.conn.namespace)
+		}
 		c.server.inParallel(len(asked), func(i int) {
 			if asked[i] != nil {
-				c.createTopic(asked[i], &resp.Topics[i], nodes, req.ValidateOnly)
+				c.createTopic(asked[i], &resp.Topics[i], nodes, req.ValidateOnly, isMigrating(asked[i].Topic))
 			}
 		})
 		c.respond(resp)
 	})
 }
 
+// errBelongsInKafka refuses a topic whose records would never reach the consumers that have not
+// migrated yet.
+var errBelongsInKafka = &unfulfilledError{codePolicyViolation, "the vhost is being migrated from Kafka, whose consumers would not get this topic's records; " +
+	"create it in Kafka, or exclude it with the importer's -except-topics. If the migration is over, run 'polylog import forget'"}
+
 func setCreateError(out *kmsg.CreateTopicsResponseTopic, err error) {
 	out.ErrorCode, out.ErrorMessage = controllerRule.code(err), errorMessage(err)
 	out.Configs = nil
 }
 
-func (c *call) createTopic(rt *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTopicsResponseTopic, nodes *replication, validateOnly bool) {
+func (c *call) createTopic(rt *kmsg.CreateTopicsRequestTopic, out *kmsg.CreateTopicsResponseTopic, nodes *replication, validateOnly, isMigrating bool) {
 	requested, err := c.server.parseTopicRequest(rt, nodes.members)
 	var t *topic.Topic
 	switch {
 	case err != nil:
+	case isMigrating: // applications rely on TOPIC_ALREADY_EXISTS for the imported topics
+		err = cmp.Or(c.conn.mayCreate(requested), error(errBelongsInKafka))
 	case validateOnly:
 		err = c.conn.mayCreate(requested)
 	default:

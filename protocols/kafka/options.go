@@ -91,6 +91,8 @@ type Options struct {
 	Partitions int  // partitions of a topic whose creator gives no number; default 1
 	// IsMigrating reports whether some of a vhost's clients may still use Kafka. It may be nil.
 	IsMigrating func(vhost string) bool
+	// MigratingTopics returns a test for the topic names that a migration covers. It may be nil.
+	MigratingTopics func(vhost string) func(name string) bool
 
 	Limits Limits
 	Now    func() time.Time // default time.Now

@@ -135,7 +135,8 @@ func (c *change) register(ctx context.Context, subject string, s Schema, wanted 
 		return Version{}, readOnly(subject)
 	case c.r.IsMigrating != nil && c.r.IsMigrating(c.name) && c.OwnMode(subject)+c.OwnMode("") == "":
 		return Version{}, Refuse(NotPermitted, "the vhost is being migrated from Kafka, whose consumers could not read the new schema; register it in the "+
-			"old registry and run 'polylog import schemas', or set this registry's mode to READWRITE if all clients use it")
+			"old registry and run 'polylog import schemas', or set this registry's mode to READWRITE if all clients use it. "+
+			"If the migration is over, run 'polylog import forget'")
 	case s.ID > 0:
 		return Version{}, Refuse(NotPermitted, "cannot register a schema with an explicit id: '%s' is not in IMPORT mode", subject)
 	case wanted > 0 && wanted != next:

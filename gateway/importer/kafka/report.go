@@ -63,7 +63,7 @@ func (k *Kafka) readAge() int64 {
 
 func (k *Kafka) newReport(failure error) importapi.Report {
 	r := importapi.Report{Kind: importapi.KindKafka, Source: strings.Join(k.Brokers, ","), SourceID: k.cluster, LookMillis: importer.RoundTime.Milliseconds()}
-	r.Job = crc32.ChecksumIEEE(fmt.Appendln(nil, k.cluster, k.Topics.Only, k.Topics.Except))
+	r.Job, r.Topics = crc32.ChecksumIEEE(fmt.Appendln(nil, k.cluster, k.Topics.Only, k.Topics.Except)), &k.Topics
 	topics, clients := map[string]*importapi.Row{}, map[importapi.Client]int{}
 	for name, t := range k.topics {
 		topics[name] = k.topicRow(t, failure)

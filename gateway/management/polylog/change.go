@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/management/preview"
+	"github.com/polylog-broker/polylog/gateway/migration/importstate"
 	"github.com/polylog-broker/polylog/gateway/web/api"
 	"github.com/polylog-broker/polylog/gateway/web/httpcall"
 	"github.com/polylog-broker/polylog/viewlayer/access"
@@ -56,6 +57,10 @@ func create(p *httpcall.Parameters) action {
 		}
 		s := c.summarizeWarning(t)
 		s.Warnings = append(s.Warnings, c.captureWarnings(t)...)
+		if importstate.SelectedTopics(c.Store, c.Vhost)(topic.KafkaName(t.Name)) {
+			s.Warnings = append(s.Warnings, "the vhost is being migrated from Kafka, whose consumers will NOT get this topic's records; "+
+				"if they need them, delete the topic, and create it in Kafka")
+		}
 		return s, nil
 	}
 }

@@ -2,6 +2,7 @@ package importapi
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -22,6 +23,8 @@ type Report struct {
 	// Job distinguishes the imports from Kafka that serve different clusters or topics in one vhost.
 	// All instances of one command have the same Job.
 	Job uint32 `json:"job,omitempty"`
+	// Topics selects what an import from Kafka copies. An older importer or node leaves it nil.
+	Topics *Pattern `json:"topics,omitempty"`
 	// LookMillis is how long the importer takes to notice a change in an idle queue or topic.
 	LookMillis int64 `json:"look_ms,omitempty"`
 	// ReadMillis is how old the readings behind the verdicts were when the report was sent.
@@ -44,6 +47,16 @@ type Report struct {
 	Vhost     string `json:"vhost"`
 	AgeMillis int64  `json:"age_ms"`
 	IsLate    bool   `json:"late"`
+}
+
+// Pattern selects names. A nil expression excludes none.
+type Pattern struct {
+	Only   *regexp.Regexp `json:"only,omitempty"`
+	Except *regexp.Regexp `json:"except,omitempty"`
+}
+
+func (p Pattern) Matches(name string) bool {
+	return (p.Only == nil || p.Only.MatchString(name)) && (p.Except == nil || !p.Except.MatchString(name))
 }
 
 // Withhold changes all verdicts to "must wait".

@@ -112,6 +112,23 @@ func HasWayBack(s *logstore.Store, vhost, source string) (found bool) {
 	return found
 }
 
+// SelectedTopics returns a test for the Kafka names that a vhost's imports with -back select. Such
+// an import copies a topic back only if it was created in Kafka.
+func SelectedTopics(s *logstore.Store, vhost string) func(name string) bool {
+	var patterns []*importapi.Pattern
+	for _, stamp := range Stamps(s, time.Time{}) {
+		if stamp.Vhost != vhost || stamp.Kind != importapi.KindKafka {
+			continue
+		}
+		if r, err := stamp.Report(false); err == nil && r.Topics != nil {
+			patterns = append(patterns, r.Topics)
+		}
+	}
+	return func(name string) bool {
+		return slices.ContainsFunc(patterns, func(p *importapi.Pattern) bool { return p.Matches(name) })
+	}
+}
+
 // Stamp says when a migration was last reported.
 type Stamp struct {
 	Vhost, Kind string
