@@ -10,7 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
-func TestAnImportStartsOnlyTheLinksThatTheSourceHasGivenUp(t *testing.T) {
+func TestAnImportStartsNoLink(t *testing.T) {
 	t.Parallel()
 	sim.Test(t)
 	old, here := start(t), start(t)
@@ -28,7 +28,10 @@ func TestAnImportStartsOnlyTheLinksThatTheSourceHasGivenUp(t *testing.T) {
 	old.api("DELETE shovels/vhost/%2F/moves", ``)
 	old.api("DELETE shovels/vhost/%2F/once", ``)
 	awaitWithout(old, "queues?columns=name", "shovel.moves.")
-	admin.LoginSays(t, here.b, line+" -finish", 0, "started the shovel 'moves'", "the shovel 'stays' in vhost '/' stays paused")
+	admin.LoginSays(t, here.b, line+" -finish", 1, "left: the shovel 'moves' in vhost '/': it is paused here", "the shovel 'stays' in vhost '/' stays paused")
+	here.awaitCount("it was imported", 3)
+	admin.LoginSays(t, here.b, "link resume moves", 0)
+	admin.LoginSays(t, here.b, line+" -finish", 0)
 	await(t, "the links", func() error {
 		return admin.CheckLogin(t, here.b, "link list", 0, "queue moves in / running", "queue empty in / queue stays in / paused", "fanout in / queue stays in / paused")
 	})

@@ -43,7 +43,7 @@ type state struct {
 	Creator *access.Identity `json:"creator,omitempty"`
 	Paused  bool             `json:"paused,omitempty"`
 	// IsImported means that an import paused the link, because the source broker runs it until the
-	// migration ends.
+	// operator hands it over.
 	IsImported bool  `json:"imported,omitempty"`
 	Changed    int64 `json:"changed"` // Unix ms
 	// MayReplay is set by PreventReplays, and cleared when the link is resumed.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -106,8 +107,11 @@ func (r *RabbitMQ) keepClusterName(ctx context.Context, file definitions) error 
 	return importer.IgnoreNotFound(err)
 }
 
-// startLinks resumes the links that an import has paused, and that the source no longer has.
-func (r *RabbitMQ) startLinks(ctx context.Context, file definitions) error {
+var errLinkUndecided = errors.New("it is paused here, and the source no longer has it; run 'polylog link resume', or 'polylog link delete' if it is retired")
+
+// namePausedLinks names the links that an import has paused. It resumes none, because a link that
+// the source lacks may be retired, or may run on a third broker.
+func (r *RabbitMQ) namePausedLinks(ctx context.Context, file definitions) error {
 	var here []links.Status
 	if err := r.Get(ctx, "/api/polylog/links", &here); importer.HasStatus(err, http.StatusNotFound) {
 		return nil // the node is too old to run links
@@ -127,11 +131,7 @@ func (r *RabbitMQ) startLinks(ctx context.Context, file definitions) error {
 			r.WarnOnce("the %s %v stays paused here, because the source still has it; delete it there, and run 'polylog link resume'", s.Component, id)
 			continue
 		}
-		path := fmt.Sprintf("/api/polylog/links/%s/%s/%s/resume", url.PathEscape(s.Vhost), url.PathEscape(s.Component), url.PathEscape(s.Name))
-		if _, err := r.Call(ctx, http.MethodPost, path, nil); err != nil {
-			return fmt.Errorf("starting the %s %v: %w", s.Component, id, err)
-		}
-		r.Sayf("started the %s %v, which the source no longer has", s.Component, id)
+		r.Leave(fmt.Sprintf("the %s %v", s.Component, id), errLinkUndecided)
 	}
 	return nil
 }

@@ -207,7 +207,7 @@ func (r *RabbitMQ) runOneWay(ctx context.Context, began time.Time) (importer.Sum
 	}
 	if err == nil && r.Finish {
 		if err = r.finish(ctx, transferred); err == nil {
-			err = r.startLinks(ctx, file)
+			err = r.namePausedLinks(ctx, file)
 		}
 	}
 	ctx, cancel := importer.WithGrace(ctx)

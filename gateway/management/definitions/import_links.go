@@ -49,7 +49,7 @@ func (im *importing) startLinks() (err error) {
 		}
 		isPaused := im.pausedLinks[[3]string{p.Vhost, p.Component, p.Name}]
 		if _, err = links.Put(im.Call, p, isPaused || im.Query.Get("links") == "paused"); err == nil && isPaused {
-			err = links.SetPaused(im.Call, p, true) // or the end of a migration would resume it
+			err = links.SetPaused(im.Call, p, true) // or the end of a migration would advise resuming it
 		}
 		if err != nil {
 			return err
