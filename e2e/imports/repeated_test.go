@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/eclipse/paho.golang/packets"
 	"github.com/eclipse/paho.golang/paho"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kfake"
@@ -58,7 +59,7 @@ func TestARepeatedImportFromMosquittoNamesWhatIsGoneAndSparesWhatIsNewer(t *test
 	t.Parallel()
 	source, b := harness.Start(t, harness.Options{Alone: true, Env: harness.AnonymousLocal()}), harness.Start(t, harness.Options{Env: harness.AnonymousLocal()})
 	there := client.DialPaho(t, source, "nothing")
-	for _, name := range []string{"dev/lost", "dev/moved", "dev/same", "dev/changed"} {
+	for _, name := range []string{"dev/lost", "dev/moved", "dev/same", "dev/changed", "dev/dead"} {
 		there.Send(&paho.Publish{Topic: name, Payload: []byte("old"), QoS: 1, Retain: true})
 	}
 	line := "mosquitto mqtt://" + source.MQTT + " -passwords "
@@ -69,10 +70,14 @@ func TestARepeatedImportFromMosquittoNamesWhatIsGoneAndSparesWhatIsNewer(t *test
 	here := client.DialPaho(t, b, "nothing")
 	here.Send(&paho.Publish{Topic: "dev/moved", Payload: []byte("new"), QoS: 1, Retain: true})
 	here.Send(&paho.Publish{Topic: "dev/same", Payload: []byte("old"), QoS: 1, Retain: true})
+	watcher, will := client.DialPaho(t, b, "dev/dead"), &paho.WillMessage{Topic: "dev/dead", Payload: []byte("new"), Retain: true}
+	client.Arrival(t, watcher.Messages)
+	must(t, client.ConnectPaho(t, b, &paho.Connect{CleanStart: true, WillMessage: will}).Disconnect(&paho.Disconnect{ReasonCode: packets.DisconnectDisconnectWithWillMessage}))
+	client.Arrival(t, watcher.Messages)
 	pump, _, _ := strings.Cut(client.MosquittoPasswords, "\n")
 	importSays(t, b, line+fileWith(t, pump), 1, "users"+onlyHere+`"panel"`, "retained messages"+onlyHere+`"dev/lost"`,
-		`left: the retained message of "dev/moved": a client has published another one here`, "has left 1 object")
-	for _, name := range []string{"dev/moved", "dev/changed"} {
+		`left: the retained message of "dev/moved": a client has published another one here`, "has left 2 object")
+	for _, name := range []string{"dev/moved", "dev/dead", "dev/changed"} {
 		if m := client.Arrival(t, client.DialPaho(t, b, name).Messages); string(m.Payload) != "new" {
 			t.Errorf("%s has %q", name, m.Payload)
 		}

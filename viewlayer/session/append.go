@@ -27,7 +27,7 @@ type appender struct {
 	principal *access.Principal
 	namespace string
 	now       int64
-	writer    int64 // identifies the retained messages that clients publish (will.go); otherwise 0
+	writer    int64 // identifies the retained messages of clients (will.go) and imports; otherwise 0
 	messages  int
 	copies    int  // number of copies in the queues that are bound to amq.topic
 	forQueue  bool // the topic of a message is an AMQP queue

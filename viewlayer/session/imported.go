@@ -28,7 +28,7 @@ func (e *SkippedError) Unwrap() error { return e.Err }
 // for each. After any other error, such as ErrRetained or an *access.RefusedError, nothing is
 // stored.
 func (v *View) ImportRetained(p *access.Principal, messages []message.MQTT) (skipped []error, err error) {
-	a := &appender{v: v, namespace: p.Vhost(), now: v.now(), retained: map[string]*message.MQTT{}}
+	a := &appender{v: v, namespace: p.Vhost(), now: v.now(), writer: importWriter, retained: map[string]*message.MQTT{}}
 	for i := range messages {
 		m := &messages[i]
 		if err := checkMessage(m); err != nil {
@@ -56,10 +56,14 @@ func (v *View) ImportRetained(p *access.Principal, messages []message.MQTT) (ski
 
 var errPublishedHere = errors.New("a client has published another one here, which may be newer; delete that to import this")
 
-// publishedRetained returns the retained message of a topic if a client has published it here.
+// importWriter marks the retained messages that an import has stored. It is negative, so that they
+// never count as newer than a will.
+const importWriter = -2
+
+// publishedRetained returns the retained message of a topic, unless an import has stored it.
 func (v *View) publishedRetained(namespace, mqttTopic string) *entry {
 	name := scoped(namespace, mqttTopic)
-	if raw, exists := v.store.Get(retainedPrefix + name); !exists || v.retainedWriter(name, raw) <= 0 {
+	if raw, exists := v.store.Get(retainedPrefix + name); !exists || v.retainedWriter(name, raw) == importWriter {
 		return nil
 	}
 	e, _ := v.retained(namespace, mqttTopic) // an unreadable message may be replaced
