@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
 	"github.com/polylog-broker/polylog/e2e/internal/admin"
@@ -108,6 +109,27 @@ func TestClientsCreateNothingThatKafkaWouldLack(t *testing.T) {
 	}
 	follower.stop()
 	must(t, errors.Join(produce(), register("refunds"), create("orders-new")))
+}
+
+func TestAnAbortedFirstTransactionPutsNoConsumerOutOfRange(t *testing.T) {
+	t.Parallel()
+	old, b := harness.Start(t, harness.Options{Alone: true}), harness.Start(t, harness.Options{})
+	m := newMove(t, "orders", 1, old.Kafka, b)
+	m.importWith("").ends(0)
+	m.there.transact(1, 0)
+	m.importWith("").ends(0)
+	m.there.transact(1, 2)
+	m.importWith("").ends(0)
+	topics, err := m.here.ListTopics(t.Context(), m.topic)
+	must(t, err)
+	req, partition := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
+	partition.PartitionMaxBytes = 1 << 20
+	req.Topics = []kmsg.FetchRequestTopic{{Topic: m.topic, TopicID: topics[m.topic].ID, Partitions: []kmsg.FetchRequestTopicPartition{partition}}}
+	res, err := req.RequestWith(t.Context(), m.here.client())
+	must(t, err)
+	if got := res.Topics[0].Partitions[0]; got.ErrorCode != 0 || len(got.RecordBatches) == 0 {
+		t.Errorf("a consumer at offset 0 gets %d bytes and the error %v", len(got.RecordBatches), kerr.ErrorForCode(got.ErrorCode))
+	}
 }
 
 // playScenes gives each scene a topic of its own on the same two brokers.

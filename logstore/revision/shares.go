@@ -12,3 +12,6 @@ const DeletedSchemas = 12
 
 // FormerSchemaIDs is the revision from which a subject's version can have several IDs.
 const FormerSchemaIDs = 12
+
+// ImportedGaps is the revision from which a key keeps the gap before an import's first record.
+const ImportedGaps = 12

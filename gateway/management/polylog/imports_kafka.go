@@ -71,6 +71,13 @@ func (c *call) importPiece(p importapi.Piece, raw []byte) error {
 				"only the topic here still has those, so save them before you delete it and import it afresh", p.Partition, t.Name, p.From-1)
 		}
 	}
+	first := p.To
+	if len(batches) > 0 {
+		first = batches[0].BaseOffset()
+	}
+	if err := im.NoteGap(c.Ctx, logstore.Range{From: first - p.Gap, To: first}); err != nil {
+		return err
+	}
 	return im.Store(c.Ctx, batches, p.To)
 }
 
