@@ -125,7 +125,8 @@ func (im *importing) readSchema(f *api.Fields) (func() error, error) {
 		return nil, fmt.Errorf("the file gives the id %d to two schemas", e.ID)
 	}
 	isNew, err := registry.Foresee(im.Ctx, x, s, im.referenced(vhost, s, map[versionName]bool{}))
-	if im.schemas[id] = s; !e.Former {
+	im.schemas[id] = s
+	if !e.Former {
 		im.schemas[name] = s
 	}
 	im.countIf(isNew && err == nil, "schemas")
