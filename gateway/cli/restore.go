@@ -75,9 +75,6 @@ func runRestore(ctx context.Context, env Env, args []string) int {
 	if c.Tier.URL != "" {
 		fmt.Fprintln(env.Stdout, "The broker only reads its bucket until you run 'polylog tier adopt'.")
 	}
-	if len(c.Remotes) > 0 {
-		fmt.Fprintln(env.Stdout, "Its links do not connect to remote brokers until you run 'polylog tier adopt'.")
-	}
 	return ExitOK
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/gateway/links"
 	"github.com/polylog-broker/polylog/gateway/tiering"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/restored"
@@ -61,6 +62,9 @@ func (r *restoreEffects) print(ctx context.Context, w io.Writer, dir string, tak
 		if r.followsCluster && !tiering.IsRetired(s) {
 			fmt.Fprintln(w, "WARNING: the cluster was not retired before this snapshot, so anything that it confirmed later is missing. "+
 				"For a planned switchover, run 'polylog tier retire' on it, and repeat this command.")
+		}
+		if links.NamesRemote(s) {
+			fmt.Fprintln(w, "Links to remote brokers wait. If this broker replaces the original, run 'polylog tier adopt' once it is started.")
 		}
 		expired, err = expiredTopics(ctx, s, c)
 		err = errors.Join(err, s.Close())

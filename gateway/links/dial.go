@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/config"
+	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/tier"
 )
@@ -61,6 +62,20 @@ func (r *Runner) WarnOfRemotes(p policy.Parameter) string {
 		}
 	}
 	return ""
+}
+
+// NamesRemote reports whether a stored link has a URI with a host, whatever the setting remotes is.
+func NamesRemote(store *logstore.Store) bool {
+	table := policy.Open(policy.Options{Store: store})
+	for _, vhost := range table.Vhosts() {
+		for _, p := range table.Parameters(vhost) {
+			planned, _, _ := parse(p) // an invalid link connects to nothing
+			if slices.ContainsFunc(slices.Concat(planned.from.uris, planned.to.uris), func(u uri) bool { return u.address != "" }) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func (r *Runner) hold() error {

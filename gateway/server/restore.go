@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/polylog-broker/polylog/cluster"
+	"github.com/polylog-broker/polylog/gateway/links"
 	"github.com/polylog-broker/polylog/gateway/tiering"
 	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/logstore"
@@ -66,7 +67,8 @@ func (g *Gateway) recordRestore(ctx context.Context, s *logstore.Store) error {
 	if _, hasServed := s.Get(clusterKey); !hasServed || !restored.IsPending(dir) {
 		return nil
 	}
-	if len(g.opts.Config.Remotes) > 0 { // the original may still run, and its links would lose messages to these
+	// The original may still run, and its links would lose messages to those of this copy.
+	if len(g.opts.Config.Remotes) > 0 || links.NamesRemote(s) {
 		if err := tier.RequireAdoption(ctx, s); err != nil {
 			return fmt.Errorf("recording the restore: %w", err)
 		}

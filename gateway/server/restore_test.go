@@ -5,9 +5,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/polylog-broker/polylog/gateway/links"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/restored"
 	"github.com/polylog-broker/polylog/logstore/vfs"
+	"github.com/polylog-broker/polylog/viewlayer/policy"
 	"github.com/polylog-broker/polylog/viewlayer/tier"
 )
 
@@ -75,15 +77,20 @@ func TestARestoreOnAFullDiskIsNotRecordedAtTheNextStart(t *testing.T) {
 	}
 }
 
-func TestARestoredBrokerWithRemotesAwaitsAdoption(t *testing.T) {
+// The hold must not depend on the setting remotes, which the first start may lack.
+func TestARestoredBrokerWithRemoteLinksAwaitsAdoption(t *testing.T) {
 	t.Parallel()
-	for remotes, want := range map[string]bool{"[]": false, `["127.0.0.1:1"]`: true} {
-		c := configure(t, settings{"remotes": remotes})
-		if err := errors.Join(launch(t, Options{Config: c}).end(), restored.Mark(c.Data)); err != nil {
+	for uri, want := range map[string]bool{"amqp://": false, "amqp://127.0.0.1:1": true} {
+		c := configure(t, nil)
+		b := launch(t, Options{Config: c})
+		value := `{"src-uri":"` + uri + `","src-queue":"in","dest-uri":"amqp://","dest-queue":"out"}`
+		shovel := policy.Parameter{Vhost: "/", Component: links.Shovel, Name: "s", Value: []byte(value)}
+		_, err := policy.Open(policy.Options{Store: b.store}).SetParameter(t.Context(), shovel)
+		if err := errors.Join(err, b.end(), restored.Mark(c.Data)); err != nil {
 			t.Fatal(err)
 		}
 		if tier.AwaitsAdoption(launch(t, Options{Config: c}).store) != want {
-			t.Errorf("with the remotes %s, the links wait: %v", remotes, !want)
+			t.Errorf("with a shovel from %s, the links wait: %v", uri, !want)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // unadoptedKey exists until an adoption in the log of a standby, of a restored snapshot, or of any
-// restored broker that has remotes. It is in the log, so that it also applies on the nodes that
+// restored broker with remote links. It is in the log, so that it also applies on the nodes that
 // copy the log.
 const unadoptedKey = "tier/unadopted"
 

@@ -37,15 +37,11 @@ func onTier(read func(*httpcall.Parameters) action) action {
 		act := read(p)
 		return func(c *call) (any, error) {
 			if c.Stats.Tier == nil {
-				return nil, refuseWithoutTier()
+				return nil, httpcall.Refuse(http.StatusConflict, "tiered storage is off, because this node's tier.url is not set")
 			}
 			return act(c)
 		}
 	})
-}
-
-func refuseWithoutTier() error {
-	return httpcall.Refuse(http.StatusConflict, "tiered storage is off, because this node's tier.url is not set")
 }
 
 func (c *call) tierStatus() (any, error) {
@@ -75,10 +71,8 @@ func (c *call) tierStatus() (any, error) {
 func adopt(p *httpcall.Parameters) action {
 	force := p.Choice("force", "true", "false") == "true"
 	return func(c *call) (any, error) {
-		if c.Stats.Tier == nil && tier.AwaitsAdoption(c.Store) {
+		if c.Stats.Tier == nil {
 			return api.NoContent, tier.AdoptWithoutBucket(c.Ctx, c.Store)
-		} else if c.Stats.Tier == nil {
-			return nil, refuseWithoutTier()
 		}
 		if !force && c.Stats.Tier.IsSwitchedOver(c.Ctx) {
 			return nil, httpcall.Refuse(http.StatusConflict, "cannot cancel the switchover, because another broker has already adopted the bucket; "+
