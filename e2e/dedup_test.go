@@ -123,6 +123,23 @@ func TestDeduplicationAppliesToPublishesOnly(t *testing.T) {
 		c.Sends("", q, id("a"), true)
 		c.Holds(q, 1)
 	})
+	on("reused", amqp.Table{}, func(t *testing.T, c client.Confirmer, q string) {
+		job := amqp.Publishing{Headers: amqp.Table{"x-deduplication-header": "refresh"}}
+		c.Sends("", q, job, true)
+		for range 20 { // the worker retries the job without waiting for its ack
+			must(t, client.Get(t, c.Channel, q).Ack(false))
+			c.Sends("", q, job, true)
+			c.Sends("", q, job, true)
+			c.Holds(q, 1)
+		}
+	})
+	on("remembered", amqp.Table{"x-cache-ttl": 600_000}, func(t *testing.T, c client.Confirmer, q string) {
+		job := amqp.Publishing{Headers: amqp.Table{"x-deduplication-header": "refresh"}}
+		c.Sends("", q, job, true)
+		must(t, client.Get(t, c.Channel, q).Ack(false))
+		c.Sends("", q, job, true)
+		c.Holds(q, 0)
+	})
 	on("full", amqp.Table{"x-max-length": 1, "x-overflow": "reject-publish"}, func(t *testing.T, c client.Confirmer, q string) {
 		c.Sends("", q, id("a"), true)
 		c.Sends("", q, id("a"), true)

@@ -66,6 +66,7 @@ func (c *connection) send(f *wire.Frame, r receipt) error {
 		}
 		return c.sendIn(tx, m, r)
 	}
+	c.settler.AwaitFreedIDs(to)
 	if c.requeues.NotePublish(to) && c.settler.AwaitRequeues() {
 		c.requeues.NoteOrdered()
 	}

@@ -1,6 +1,6 @@
 // Package dedup tracks message IDs for queues with x-message-deduplication.
 //
-// An ID is reserved for the queue's deduplication window after the publish, and for as long as the
+// An ID is reserved for its deduplication window after the publish, and for as long as the
 // message is in the queue. The ID and the message are stored in one transaction, conditional on the
 // ID being free, so concurrent publishers and crashes cannot create duplicates.
 //
@@ -21,6 +21,7 @@ import (
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/internal/partition"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -41,6 +42,27 @@ func Key(queue *topic.Topic, id []byte) string {
 		digest = sha256.Sum256(binary.AppendUvarint(digest[:], n))
 	}
 	return idPrefix + string(queue.ID[:]) + string(digest[:digestLength])
+}
+
+// ArgCacheTTL is the queue argument that sets the window.
+const ArgCacheTTL = "x-cache-ttl"
+
+// noWindow ends a day before it begins. Each use of an id can then raise entry.until without
+// reaching the present, even within one millisecond or on a node whose clock is behind.
+const noWindow = -24 * 60 * 60 * 1000
+
+// Window returns for how many milliseconds an id stays reserved if its message leaves at once.
+// RabbitMQ's plugin frees an x-deduplication-header with its message, and applications reuse it for
+// the next job. Such an id therefore gets no window, unless the queue has set one.
+func Window(queue *topic.Topic, id message.ID) int64 {
+	if !id.IsHeader {
+		return queue.DedupWindow
+	}
+	arguments, _, _ := message.ParseTable(queue.Arguments) // the declaration has checked them
+	if _, isSet := arguments.Get(ArgCacheTTL); isSet {
+		return queue.DedupWindow
+	}
+	return noWindow
 }
 
 type entry struct {
@@ -156,11 +178,11 @@ func (c *Check) IsDuplicate(ctx context.Context, key string) (bool, error) {
 	return e.isQueued(ctx, c.store, queueOf(key), c.Settled)
 }
 
-// Take reserves the ID that IsDuplicate has just found free.
-func (c *Check) Take(queue *topic.Topic, key string) {
+// Take reserves the ID that IsDuplicate has just found free, for a Window.
+func (c *Check) Take(queue *topic.Topic, key string, window int64) {
 	c.taken[key] = true
 	c.If = append(c.If, logstore.KeyUnchanged(key, c.read))
-	c.Do = append(c.Do, logstore.Put(key, entry{until: c.now + queue.DedupWindow}.encode()))
+	c.Do = append(c.Do, logstore.Put(key, entry{until: max(c.now+window, decode(c.read).until+1)}.encode()))
 	c.noteReuse(queue)
 }
 

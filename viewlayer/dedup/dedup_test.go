@@ -65,7 +65,7 @@ func (s *stand) plan(id string) *logstore.Txn {
 	if s.must(err); duplicate {
 		return nil
 	}
-	c.Take(s.queue, key)
+	c.Take(s.queue, key, s.queue.DedupWindow)
 	s.must(c.Finish(s.t.Context()))
 	return &logstore.Txn{If: c.If, Do: append(c.Do, s.appendOf(id)), Wait: logstore.Relaxed}
 }

@@ -8,14 +8,14 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// Evict forgets the oldest ids of a queue that has more than size, even though they are in use. It
-// returns the number of excess IDs.
+// Evict forgets the ids whose windows end first, even though they are in use, if a queue has more
+// than size. It returns the number of excess IDs.
 func Evict(ctx context.Context, s *logstore.Store, queue *topic.Topic, size int) (excess int, err error) {
 	prefix := idPrefix + string(queue.ID[:])
 	if s.Count(prefix) <= size {
 		return 0, nil
 	}
-	var ends []int64 // the end of each ID's window; all windows of a queue are equally long
+	var ends []int64 // the end of each ID's window
 	s.Scan(prefix, func(_ string, raw []byte) bool {
 		ends = append(ends, decode(raw).until)
 		return true

@@ -49,7 +49,7 @@ func AppendMoved(ops []logstore.Op, s *logstore.Store, queue *topic.Topic, rec r
 // id. A Kafka record reserves no ID, even if it has copied the ID of a queued message.
 func lookUp(s *logstore.Store, queue *topic.Topic, rec record.Record) (key string, raw []byte) {
 	var few [32]record.RecordHeader
-	if id := message.DedupID(rec.AppendHeaders(few[:0])); len(id) > 0 && !message.IsFromKafka(rec) {
+	if id := message.DedupID(rec.AppendHeaders(few[:0])).Bytes; len(id) > 0 && !message.IsFromKafka(rec) {
 		key = Key(queue, id)
 		raw, _ = s.Get(key)
 	}

@@ -43,7 +43,7 @@ func (l *limits) admitCandidate(ctx context.Context, c *candidate) (stored bool,
 		}
 	}
 	if c.key != "" {
-		l.ids.Take(c.queue, c.key)
+		l.ids.Take(c.queue, c.key, c.window)
 	}
 	return true, nil
 }

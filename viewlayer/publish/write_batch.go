@@ -337,7 +337,7 @@ func (g *WriteBatch) AddRecord(t *topic.Topic, sh logstore.Shard, ts int64, key,
 	b.Append(ts, key, value, headers)
 	g.bytes += b.Size() - before
 	g.messages++
-	g.noteLimited(t, sh, len(value), nil)
+	g.noteLimited(t, sh, len(value), message.ID{})
 	if g.sizeMeter != nil {
 		g.sizeMeter.setTargets([]*topic.Topic{t})
 		g.sizeMeter.measure([]logstore.Shard{sh}, b.Size()-before)

@@ -15,7 +15,7 @@ import (
 const (
 	argDedup = "x-message-deduplication"
 	// These two are parsed only if argDedup is set, because the first release stored any value.
-	argCacheTTL  = "x-cache-ttl"
+	argCacheTTL  = dedup.ArgCacheTTL
 	argCacheSize = "x-cache-size"
 
 	defaultDedupWindow = 5 * 60 * 1000 // ms

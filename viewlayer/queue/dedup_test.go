@@ -98,7 +98,7 @@ func TestARequeueToTheTailConflictsWithAPublishOfItsID(t *testing.T) {
 		if s.check(err); duplicate {
 			t.Fatal("the message is located already")
 		}
-		check.Take(queue, key)
+		check.Take(queue, key, queue.DedupWindow)
 		s.check(h.Requeue(t.Context(), []Lease{s.getReadable("q", h).lease}, Nacked))
 		if _, err := s.store.Commit(t.Context(), logstore.Txn{If: check.If, Do: check.Do}); !errors.Is(err, logstore.ErrConflict) {
 			t.Fatalf("got %v, want a conflict", err)

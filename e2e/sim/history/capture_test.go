@@ -29,7 +29,7 @@ func capturePublishes(s scene, _ time.Duration) {
 		if err != nil {
 			return err
 		}
-		_, err = ch.QueueDeclare(s.name, true, false, false, false, amqp.Table{"x-message-deduplication": true})
+		_, err = ch.QueueDeclare(s.name, true, false, false, false, amqp.Table{"x-message-deduplication": true, "x-cache-ttl": 300_000})
 		_, waitErr := ch.QueueDeclare(wait, true, false, false, false, amqp.Table{"x-message-ttl": 200, "x-dead-letter-exchange": s.name})
 		return errors.Join(err, waitErr, ch.ExchangeDeclare(s.name, "x-delayed-message", true, false, false, false, amqp.Table{"x-delayed-type": "fanout"}),
 			ch.QueueBind(s.name, "", s.name, false, nil))

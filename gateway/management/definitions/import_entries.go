@@ -16,10 +16,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-const (
-	argQueueType     = "x-queue-type"
-	argDeduplication = "x-message-deduplication"
-)
+const argQueueType = "x-queue-type"
 
 // second discards the first result of a call.
 func second[T any](_ T, err error) error { return err }
@@ -152,9 +149,6 @@ func (im *importing) readQueue(f *api.Fields) (func() error, error) {
 	}
 	if d, err = im.checkQueue(d, f); err != nil {
 		return nil, err
-	}
-	if f.Object("arguments")[argDeduplication] == true {
-		im.warn("the queue %.255q of vhost %.255q also drops a duplicate within x-cache-ttl after the first message has left, unlike the plugin", d.Name, d.Namespace)
 	}
 	if t, err := im.Topics.Find(d.Namespace, d.Name); isRepeated || err == nil && t.Implicit == topic.Explicit {
 		if !isRepeated && kind == "stream" && !t.IsDeclared() {
