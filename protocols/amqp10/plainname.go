@@ -16,8 +16,8 @@ import (
 // An address without a leading slash may mean a queue or a topic. A topic that is mistaken for a
 // new queue starves its subscribers, so this file uses everything that the client and the broker
 // know. The name means a queue if a client has asked for that queue or consumed from it. Otherwise
-// it means a topic if it has AMQP subscribers, whether or not Kafka, MQTT or an earlier message has
-// created that name in the log. MQTT subscribers get a copy of what is sent to such a name.
+// it means a topic if it has AMQP 1.0 subscribers, whether or not Kafka, MQTT or an earlier message
+// has created that name in the log. Other subscribers get a copy of what is sent to such a name.
 
 // kind is what a client indicates about a plain name, apart from the name itself.
 type kind uint8
@@ -124,7 +124,14 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, er
 		return asQueue, nil
 	}
 	wasKnown := isTopic
-	isTopic = isTopic || names.IsKey(name) || names.Reaches(name, queue.IsSubscription)
+	isTopic = isTopic || names.Reaches(name, queue.IsSubscription)
+	// A binding may belong to an unrelated application. As a subscriber, a worker would lose jobs. As a
+	// worker, a subscriber would starve the bound queue.
+	isKey := !isTopic && names.IsKey(name)
+	if isKey && n.isSource {
+		return asQueue, raise(wire.PreconditionFailed, "the address %.*q may mean a queue, or the key of a binding on %s; "+
+			"prefix it with queue:// or topic://", nameShown, name, topicExchange)
+	}
 	asTopic := topicAddress(name)
 	asTopic.mayChange = true
 	right := access.Put
@@ -163,10 +170,11 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, er
 		asTopic.isBoth, asTopic.isGuess = true, !isTopic
 		return asTopic, nil
 	}
-	// An MQTT subscriber takes no job from a queue: the sender declares it, and then reaches both.
+	// An MQTT subscriber or a binding takes no job from a queue: the sender declares it, and then
+	// reaches both.
 	needsQueue := mayUse && (isFirstLevel(name) || stored.IsDeclared()) ||
 		stored == nil && !n.isSource && c.Rights().May(access.Create|right, access.QueueNamed(name))
-	if !isTopic && (needsQueue || !names.IsFilter(name)) {
+	if !isTopic && (needsQueue || !isKey && !names.IsFilter(name)) {
 		return asQueue, nil
 	}
 	if stored == nil || !n.isSource {

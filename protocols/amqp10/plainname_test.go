@@ -155,6 +155,30 @@ func TestNamesInUseKeepTheirMeaning(t *testing.T) {
 	b.ready("subscriber", 1)
 }
 
+func TestABindingTakesNoJobFromAWorker(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.declare("audit", nil)
+	b.bind(topicExchange, "orders", "audit")
+	isRefused := func() {
+		t.Helper()
+		if _, err := b.session().NewReceiver(b.ctx, "orders", nil); err == nil || !strings.Contains(err.Error(), "queue:// or topic://") {
+			t.Errorf("a receiver of the plain name: %v", err)
+		}
+	}
+	isRefused()
+	for i, address := range []string{"orders", ""} {
+		b.relay(b.sender(b.session(), address), "orders", "job", nil)
+		b.ready("orders", int64(i+1))
+		b.ready("audit", int64(i+1))
+	}
+	isRefused()
+	for _, address := range []string{"queue://orders", "orders"} { // the first one settles the question
+		_, err := b.session().NewReceiver(b.ctx, address, nil)
+		b.check(err)
+	}
+}
+
 func TestAWatcherOfManyTopicsTakesNoNameFromAQueue(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
@@ -341,9 +365,11 @@ func TestLaggingNodeKnowsTheLatestTopicsAndQueues(t *testing.T) {
 	current := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: order})
 	behind := startOn(t, logstore.Options{FS: vfs.NewMem(), Sequencer: &lagging{Order: order, proposed: make(chan struct{}, 1)}})
 	l := behind.sender(behind.session(), "")
+	subscriber := current.jmsClient("a").subscribe("prices", durably("list"))
 	current.declare("subscriber", nil)
 	current.bind(topicExchange, "prices", "subscriber")
 	behind.relay(l, "prices", "1", nil)
+	subscriber.takes("1")
 	current.declare("topic://q", nil)
 	behind.relay(l, "topic://q", "1", nil)
 	current.ready("subscriber", 1)

@@ -38,8 +38,8 @@ type owed map[string]bool
 func shareName(s scene, hold time.Duration) {
 	s.name += []string{"", ".tea"}[rand.IntN(2)]
 	order := some(s.newRand(s.name), nameUsers)[:3+rand.IntN(4)]
-	// A receiver that says nothing makes the name a queue, unless AMQP subscribes to it already.
-	if at := slices.Index(order, "unsaid"); at >= 0 && !slices.Contains(order[:at], "jms") && !slices.Contains(order[:at], "binding") {
+	// A receiver that says nothing is a subscriber only if JMS subscribes to the name already.
+	if at := slices.Index(order, "unsaid"); at >= 0 && !slices.Contains(order[:at], "jms") {
 		order = slices.Delete(order, at, at+1)
 	}
 	sender, clients, accounts := s.newSender(), map[string]*client{}, map[string]owed{}
