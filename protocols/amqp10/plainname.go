@@ -125,8 +125,8 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, er
 	}
 	wasKnown := isTopic
 	isTopic = isTopic || names.Reaches(name, queue.IsSubscription)
-	// A binding may belong to an unrelated application. As a subscriber, a worker would lose jobs. As a
-	// worker, a subscriber would starve the bound queue.
+	// A binding may belong to an unrelated application. As a subscriber, a worker would lose jobs.
+	// As a worker, a subscriber would starve the bound queue.
 	isKey := !isTopic && names.IsKey(name)
 	if isKey && n.isSource {
 		return asQueue, raise(wire.PreconditionFailed, "the address %.*q may mean a queue, or the key of a binding on %s; "+
