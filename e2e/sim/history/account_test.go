@@ -83,6 +83,7 @@ type receipt struct {
 	settled   time.Time // when the broker confirmed its acknowledgement
 	settledBy *visit    // the connection that got that confirmation
 	noAck     moment    // its last delivery to a no-ack consumer
+	restores  int64     // world.restores at its last delivery to an MQTT subscriber
 
 	// These say when a worker last got it from the queue and from the dead-letter queue.
 	taken, lettered time.Time

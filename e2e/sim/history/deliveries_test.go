@@ -199,7 +199,10 @@ func (v *visit) hear(body []byte, qos byte) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	r, isCopied := v.reader.receipt(m), v.flow.has("tail") // a requeue stores the message again
-	if qos == 2 && v.judges(checkQoS2, isCopied) && r.handled {
+	// A restore reports the session as absent, so the client forgets its unfinished exchanges.
+	isRestored := r.handled && r.restores != v.restores.Load()
+	r.restores = v.restores.Load()
+	if qos == 2 && v.judges(checkQoS2, isCopied || isRestored) && r.handled {
 		v.wrong("twice", "%s got %d twice with QoS 2", v.name, m.number)
 	}
 	if qos == 2 {
