@@ -3,10 +3,12 @@ package history
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	amqp10 "github.com/Azure/go-amqp"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -83,11 +85,16 @@ func (s scene) remove(queue string) {
 	s.lastChecks = append(s.lastChecks, func() { s.repeat("topic delete "+queue, "no topic or queue") })
 }
 
-// produceForeign has Kafka make a topic.
+// produceForeign has Kafka make a topic. An import with -back turns auto-creation off, and the
+// scene then continues without that topic.
 func produceForeign(v *visit, topic string) error {
-	return v.withKafka(func(c *kgo.Client) error {
+	err := v.withKafka(func(c *kgo.Client) error {
 		return produceOne(v.ctx, c, &kgo.Record{Topic: topic, Value: []byte(foreign)})
 	}, kgo.AllowAutoTopicCreation())
+	if errors.Is(err, kerr.UnknownTopicOrPartition) && v.script.has("back") {
+		return nil
+	}
+	return err
 }
 
 func produceOne(ctx context.Context, c *kgo.Client, r *kgo.Record) error {
