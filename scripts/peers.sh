@@ -41,11 +41,7 @@ java_program() {
 	install_jars peers "$@"
 }
 
-kafka() {
-	java_program e2e/clients/java/pom.xml bin/peers/kafka
-	java_program e2e/harness/kafka-connect-pom.xml bin/peers/kafka-connect
-}
-
+kafka() { java_program e2e/clients/java/pom.xml bin/peers/kafka; }
 perftest() { java_program e2e/peerbench/perftest/pom.xml bin/peers/perftest; }
 
 # suite_jars NAME: the jars with which the program in e2e/suites/NAME is compiled.

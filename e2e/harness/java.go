@@ -20,11 +20,6 @@ func LaunchKafkaProgram(class string, properties ...string) (*Peer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if strings.HasPrefix(class, "org.apache.kafka.connect.") {
-		if classpath, err = kafkaClasspathIn(kafkaJars + "-connect"); err != nil {
-			return nil, err
-		}
-	}
 	temp, err := os.MkdirTemp("", "polylog-java-")
 	if err != nil {
 		return nil, err

@@ -20,14 +20,12 @@ import (
 const kafkaJars = "bin/peers/kafka"
 
 // KafkaClasspath returns the class path of Kafka's own server and tools, as java -cp takes it.
-func KafkaClasspath() (string, error) { return kafkaClasspathIn(kafkaJars) }
-
-func kafkaClasspathIn(jars string) (string, error) {
+func KafkaClasspath() (string, error) {
 	root, err := Root()
 	if err != nil {
 		return "", err
 	}
-	dir := filepath.Join(root, filepath.FromSlash(jars))
+	dir := filepath.Join(root, filepath.FromSlash(kafkaJars))
 	if found, err := filepath.Glob(filepath.Join(dir, "kafka-clients-*.jar")); err != nil || len(found) == 0 {
 		return "", &NotInstalledError{"Kafka", dir}
 	}

@@ -5,7 +5,7 @@
   <parent>
     <groupId>org.springframework.boot</groupId>
     <artifactId>spring-boot-starter-parent</artifactId>
-    <version>4.0.2</version>
+    <version>4.2.1</version>
     <relativePath/>
   </parent>
   <groupId>polylog</groupId>
@@ -16,12 +16,12 @@
     <dependency>
       <groupId>org.springframework.cloud</groupId>
       <artifactId>spring-cloud-stream-binder-rabbit</artifactId>
-      <version>5.0.1</version>
+      <version>5.1.1</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.cloud</groupId>
       <artifactId>spring-cloud-stream-binder-kafka</artifactId>
-      <version>5.0.1</version>
+      <version>5.1.1</version>
     </dependency>
   </dependencies>
 </project>

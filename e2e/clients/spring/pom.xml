@@ -10,12 +10,12 @@
     <dependency>
       <groupId>org.springframework.amqp</groupId>
       <artifactId>spring-rabbit</artifactId>
-      <version>4.1.1</version>
+      <version>4.2.1</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.kafka</groupId>
       <artifactId>spring-kafka</artifactId>
-      <version>4.1.1</version>
+      <version>4.2.1</version>
     </dependency>
   </dependencies>
 </project>
