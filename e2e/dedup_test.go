@@ -6,6 +6,7 @@ import (
 	"sync"
 	"testing"
 
+	amqp10 "github.com/Azure/go-amqp"
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -70,6 +71,36 @@ func TestRacingPublishersLeaveOneCopyAcrossAKill(t *testing.T) {
 	}
 	if len(records) != n || len(seen) != n {
 		t.Errorf("%d messages with %d ids, want %d", len(records), len(seen), n)
+	}
+}
+
+func TestDeduplicationAppliesAfterAnAMQP10Outcome(t *testing.T) {
+	t.Parallel()
+	harness.SimulateCluster(t)
+	b, ctx := harness.Start(t, harness.Options{}), t.Context()
+	c := client.NewConfirmer(t, client.OpenChannel(t, client.DialAMQP(t, b)))
+	conn, receiving, err := client.DialAMQP10(t, "amqp://"+b.AMQP, nil)
+	must(t, err)
+	sending, err := conn.NewSession(ctx, nil)
+	must(t, err)
+	job := &amqp10.Message{Data: [][]byte{nil}, ApplicationProperties: map[string]any{"x-deduplication-header": "refresh"}}
+	for _, mode := range []amqp10.SenderSettleMode{amqp10.SenderSettleModeUnsettled, amqp10.SenderSettleModeSettled} {
+		q := mode.String()
+		client.Declare(t, c.Channel, q, amqp.Table{"x-message-deduplication": true})
+		sender, err := sending.NewSender(ctx, "/queues/"+q, nil)
+		must(t, err)
+		receiver, err := receiving.NewReceiver(ctx, "/queues/"+q, &amqp10.ReceiverOptions{Credit: -1, RequestedSenderSettleMode: &mode})
+		must(t, err)
+		must(t, sender.Send(ctx, job, nil))
+		for range 20 { // the worker retries the job without waiting for its outcome
+			must(t, receiver.IssueCredit(1))
+			m, err := receiver.Receive(ctx, nil)
+			must(t, err)
+			must(t, receiver.AcceptMessage(ctx, m))
+			must(t, sender.Send(ctx, job, nil))
+			must(t, sender.Send(ctx, job, nil))
+			c.Holds(q, 1)
+		}
 	}
 }
 

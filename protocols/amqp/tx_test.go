@@ -119,6 +119,19 @@ func TestTxIsOneDurableEntryOfTheLog(t *testing.T) {
 	after.holds("r", "result")
 }
 
+func TestTxStoresItsFailuresDurably(t *testing.T) {
+	t.Parallel()
+	b := newBroker(t)
+	a := b.app()
+	_, err := a.QueueDeclare("in", true, false, false, false, client.Table{"x-queue-type": "quorum"})
+	a.ok(err)
+	a.ok(a.transacting("job").get("in").Reject(true))
+	a.ok(a.TxCommit())
+	if failures := b.afterPowerCut().app().get("in").Headers["x-delivery-count"]; failures != int64(1) {
+		t.Errorf("the job has failed %v times", failures)
+	}
+}
+
 func TestTxFailsWholeIfADeliveryTimedOut(t *testing.T) {
 	t.Parallel()
 	b := newBroker(t)

@@ -62,14 +62,14 @@ func (s *session) disposition(d *wire.Disposition) error {
 	if d.Settled && annotations.IsEmpty() && !isHeld {
 		defer s.mu.Unlock()
 		o.written = leased(o.ledger.take(o.written, d.First, d.Last))
-		s.noteRequeues(how, o.written)
+		s.noteOutcome(how, o.written)
 		s.settleLocked(how, o.written)
 		clear(o.written)
 		o.written = o.written[:0]
 		return nil
 	}
 	b := batch{outcome: how, entries: leased(o.ledger.take(nil, d.First, d.Last)), annotations: annotations}
-	s.noteRequeues(how, b.entries)
+	s.noteOutcome(how, b.entries)
 	if !d.Settled { // the client settles second
 		state := wire.State{Kind: d.State.Kind, DeliveryFailed: d.State.DeliveryFailed, UndeliverableHere: d.State.UndeliverableHere}
 		b.answers = []wire.Disposition{{Role: wire.Sender, First: d.First, Last: d.Last, Settled: true, State: state}}

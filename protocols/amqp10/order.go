@@ -22,8 +22,16 @@ func (c *connection) settledPast(uploads bool) error {
 	return nil
 }
 
-// beforePublish keeps a message from overtaking the session's earlier requeues.
+// beforePublish keeps a message from overtaking the session's earlier requeues, or the outcome on
+// any session that frees its deduplication id.
 func (s *session) beforePublish(to *exchange.Route) {
+	if s.c.freedIDs.NotePublish(to) {
+		for _, other := range s.c.sessions {
+			if other.barrier.Await() == nil {
+				other.awaitOutcomes()
+			}
+		}
+	}
 	if s.requeues.NotePublish(to) && s.awaitRequeues() {
 		s.requeues.NoteOrdered()
 	}
@@ -36,12 +44,13 @@ func (s *session) beforeRequeue() {
 	}
 }
 
-// noteRequeues remembers the queues to which an outcome requeues its messages.
-func (s *session) noteRequeues(how outcome, entries []unsettled) {
-	if how.kind != requeued {
-		return
-	}
+// noteOutcome remembers the queues whose next publish must wait for an outcome.
+func (s *session) noteOutcome(how outcome, entries []unsettled) {
 	for i := range entries {
-		s.requeues.Note(entries[i].lease)
+		if how.kind == requeued {
+			s.requeues.Note(entries[i].lease)
+		} else {
+			s.c.freedIDs.Note(entries[i].lease)
+		}
 	}
 }

@@ -94,6 +94,24 @@ func TestCommitPublishesAndSettlesDurably(t *testing.T) {
 	w.reported(w.publishIn(id, dataSection("late")).Error, unknownTransaction)
 }
 
+func TestCommitStoresItsFailuresDurably(t *testing.T) {
+	t.Parallel()
+	w := startWorker(t, nil)
+	w.stock("poison", 1, map[string]any{"x-queue-type": "quorum"})
+	w.receive(fromIn, "poison", 0)
+	job, _ := w.grant(0)
+	id := w.declareTxn()
+	w.send(&wire.Disposition{Role: wire.Receiver, First: job, Last: job, Settled: true, State: wire.State{Kind: wire.Modified, DeliveryFailed: true, TxnID: id}})
+	if s := w.discharge(id, false); s.Kind != wire.Accepted {
+		t.Fatalf("the commit is %+v", s.Error)
+	}
+	r, err := w.afterPowerCut().session().NewReceiver(w.ctx, "poison", nil)
+	w.check(err)
+	if m, err := r.Receive(w.ctx, nil); err != nil || m.Header.DeliveryCount != 1 {
+		t.Errorf("got %+v, %v", m.Header, err)
+	}
+}
+
 func TestRollbackCountsAsAFailedDelivery(t *testing.T) {
 	t.Parallel()
 	w := startWorker(t, nil)

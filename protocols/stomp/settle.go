@@ -75,7 +75,7 @@ func (c *connection) settleTag(sub *subscription, tag uint64, how amqpconn.Settl
 	case tx != nil && !isOpen: // the commit must not appear to have settled the message
 		return refuseAs(preconditionFailed, "the transaction settles a message that is settled already")
 	case tx != nil:
-		tx.settles[sub], tx.requeues = true, tx.requeues || how.GoesBack()
+		tx.settles[sub] = true
 		err = tx.Settle(&sub.ledger, how, c.taken)
 	default:
 		if how.GoesBack() {

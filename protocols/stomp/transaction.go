@@ -18,7 +18,6 @@ type transaction struct {
 	receipts []string // the receipts of its messages, which are on disk only after the commit
 	settles  map[*subscription]bool
 	queues   map[string]queue.Declaration // the declarations of its /queue destinations
-	requeues bool                         // it has requeues, which follow the commit and need their own fsync
 	// isIncomplete says that one of its frames was rejected. Committing the rest would not be atomic.
 	isIncomplete bool
 }
@@ -154,7 +153,7 @@ func (c *connection) commit(f *wire.Frame) error {
 		c.s.countUnroutable(routed.Dropped)
 		c.s.counts.confirmed.Add(int64(tx.Published.Len()))
 		c.s.counts.confirmTimes.Add(c.Arrived.Elapsed(), tx.Published.Len())
-		c.due, c.unsynced = append(c.due, tx.receipts...), c.unsynced || tx.requeues
+		c.due = append(c.due, tx.receipts...)
 		return c.settler.Conclude(&tx.Transaction)
 	})
 }

@@ -8,16 +8,24 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// requeuedKept bounds the queues that Requeues remembers. If more queues have had requeues, a
-// publish to any queue waits.
-const requeuedKept = 8
+// queueSetMax bounds a queueSet. A longer list means all queues.
+const queueSetMax = 8
+
+// queueSet lists the queues whose settlements may not be ordered yet.
+type queueSet []topic.ID
+
+func (s *queueSet) add(id topic.ID) {
+	if !s.mayHave(id) {
+		*s = append(*s, id)
+	}
+}
+
+func (s queueSet) mayHave(id topic.ID) bool { return len(s) > queueSetMax || slices.Contains(s, id) }
 
 // Requeues decides when a channel's requeues and publishes must wait for each other, because they
 // are committed separately (docs/internals/amqp.md#the-order-of-requests). Only the reader uses it.
 type Requeues struct {
-	// queues lists the queues whose requeues may not be ordered yet. A list that is longer than
-	// requeuedKept means all queues.
-	queues []topic.ID
+	queues queueSet
 	// mayBeRefused says that a publish since the last requeue went to a queue that refuses messages
 	// while it is full.
 	mayBeRefused bool
@@ -33,9 +41,7 @@ func (r *Requeues) Note(l queue.Lease) {
 		return
 	}
 	r.mayBeRefused = false
-	if id := l.Queue().Topic().ID; len(r.queues) <= requeuedKept && !slices.Contains(r.queues, id) {
-		r.queues = append(r.queues, id)
-	}
+	r.queues.add(l.Queue().Topic().ID)
 }
 
 // NoteEntries is like Note, for the entries of a ledger.
@@ -52,8 +58,7 @@ func (r *Requeues) NotePublish(to *exchange.Route) (waits bool) {
 	for _, t := range to.Queues {
 		mayRefuse := t.Overflow == topic.RejectPublish
 		r.mayBeRefused = r.mayBeRefused || mayRefuse
-		waits = waits || len(r.queues) > 0 &&
-			(mayRefuse || len(r.queues) > requeuedKept || slices.Contains(r.queues, t.ID))
+		waits = waits || len(r.queues) > 0 && mayRefuse || r.queues.mayHave(t.ID)
 	}
 	return waits
 }

@@ -179,16 +179,22 @@ func (s *Settler) Commit(h *queue.Holder, tx *Transaction, r *Routed) error {
 }
 
 // Conclude requeues the messages that a committed transaction has nacked. That may follow the
-// commit, because a crash in between requeues them too. The credit is freed last, or later messages
-// would overtake the requeued ones.
+// commit, because a crash in between requeues them too. It waits for the disk, because the crash
+// would not count their failures. The credit is freed after the requeues, or later messages would
+// overtake the requeued ones.
 func (s *Settler) Conclude(tx *Transaction) error {
+	requeued := 0
 	for _, t := range tx.settled {
+		requeued += len(t.entries[Nacked]) + len(t.entries[Refused])
 		s.Add(t.ledger, Nacked, t.entries[Nacked])
 		s.Add(t.ledger, Refused, t.entries[Refused])
 	}
 	err := s.Flush()
 	for _, t := range tx.settled {
 		wake(t.ledger.Free(slices.Concat(t.entries[Acknowledged], t.entries[Rejected]), nil))
+	}
+	if err == nil && requeued > 0 {
+		err = s.c.MakeDurable()
 	}
 	return err
 }
