@@ -591,12 +591,13 @@ func TestASavedConfigurationWithARemovedKeyStillLoads(t *testing.T) {
 
 func TestOnlyTheFileKeepsOldDefaults(t *testing.T) {
 	t.Parallel()
-	file := writeFile(t, "queue: {ack_policy: delete}\ncluster: {tls: false, serve_alone: true}\n")
+	file := writeFile(t, "queue: {ack_policy: delete}\ncluster: {tls: false, serve_alone: true}\nmqtt: {anonymous: local}\nstomp: {anonymous: local}\n")
+	const always = "queue.ack_policy: delete, mqtt.anonymous: local, stomp.anonymous: local"
 	const node = "POLYLOG_NODE=n1 POLYLOG_CLUSTER_LISTEN=127.0.0.1:7000 POLYLOG_CLUSTER_SEEDS=127.0.0.1:7000,127.0.0.1:7001 POLYLOG_CLUSTER_SECRET=only-for-this-test"
 	for environ, want := range map[string]string{
-		"":                                "queue.ack_policy: delete",
+		"":                                always,
 		"POLYLOG_QUEUE_ACK_POLICY=delete": "",
-		node:                              "cluster.tls: false, cluster.serve_alone: true, queue.ack_policy: delete",
+		node:                              "cluster.tls: false, cluster.serve_alone: true, " + always,
 	} {
 		if got := strings.Join(load(t, file, strings.Fields(environ)).OldDefaults, ", "); got != want {
 			t.Errorf("with %q, the old defaults are %q", environ, got)
