@@ -54,10 +54,6 @@ maven() { have_all javac mvn || apt_install default-jdk-headless maven; }
 
 nestjs() {
 	have_all node npm || apt_install nodejs npm
-	if [ "$(node -p process.features.require_module)" != true ]; then
-		echo 'peers: NestJS needs Node 20.19, or 22.12 and later' >&2
-		exit 1
-	fi
 	install_node peers e2e/suites/nestjs/package-lock.json bin/peers/nestjs
 }
 

@@ -336,9 +336,9 @@ def auto_ack():
 
 @check("bodies of no byte, of one frame, of one byte more and of a megabyte come back equal")
 def sizes():
-    with Channel(frame_max=4096) as ch:
+    with Channel(frame_max=8192) as ch:
         queue = fill(ch, 0)
-        for size in 0, 1, 4096 - 8, 4096 - 7, 2 * (4096 - 8), 1 << 20:
+        for size in 0, 1, 8192 - 8, 8192 - 7, 2 * (8192 - 8), 1 << 20:
             body = bytes(i * 31 % 256 for i in range(size))
             ch.basic_publish("", queue, body)
             method, _, got = ch.basic_get(queue, auto_ack=True)
