@@ -9,7 +9,7 @@
 #
 #   docker compose -f deploy/compose-standby.yml stop polylog standby
 #   docker compose -f deploy/compose-standby.yml up --wait promoted
-#   docker compose -f deploy/compose-standby.yml exec promoted polylog tier adopt -force
+#   docker compose -f deploy/compose-standby.yml exec promoted polylog tier adopt -replace
 #
 # In production, the bucket and the standby belong at another site, and the standby's access key
 # should be read-only.

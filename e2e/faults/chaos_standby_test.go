@@ -45,7 +45,7 @@ func TestRealS3StandbyHasAPrefixOfTheChaos(t *testing.T) {
 			standby.Kill()
 
 			b := harness.Start(t, harness.Options{Alone: true, Dir: standby.Dir, Env: server.Env()})
-			admin.LoginSays(t, b, "tier adopt -force", 0)
+			admin.LoginSays(t, b, "tier adopt -replace", 0)
 			admin.LoginSays(t, b, "tier check", 0)
 			w.checkTopicIsAPrefix(b, safe)
 			w.checkQueuesAreAPrefix(b, safe)

@@ -299,7 +299,7 @@ func TestDirectTopicsAreRestored(t *testing.T) {
 				}
 			}
 			expectAfterGap(largeBody(-1))
-			admin.LoginSays(t, b, "tier adopt -force", 0)
+			admin.LoginSays(t, b, "tier adopt -replace", 0)
 			admin.LoginSays(t, b, "tier status", 0, "owner this broker")
 			expectAfterGap(append([]string{largeBody(-1)}, writeDirect(t, b, produce)...)...)
 		})

@@ -211,6 +211,7 @@ func TestCopiesOfABrokerOnlyReadItsBucket(t *testing.T) {
 	}
 	admin.LoginSays(t, b, "tier check", 1, `missing offsets 0 to`, `of "events" in vhost "/", partition 0`)
 	admin.LoginSays(t, b, "tier adopt", 1, "the bucket lacks", "-force")
+	admin.LoginSays(t, b, "tier adopt -replace", 1, "the bucket lacks", "-force")
 	admin.LoginSays(t, b, "tier adopt -force", 0)
 
 	// A broker that is started on an empty disk after the loss must not hide the lost one.

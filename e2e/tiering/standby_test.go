@@ -41,7 +41,7 @@ func TestAClusterFailsOverToOneNodeAndBack(t *testing.T) {
 	}
 	standby.Kill()
 	single := harness.Start(t, harness.Options{Alone: true, Dir: standby.Dir, Env: env})
-	admin.LoginSays(t, single, "tier adopt -force", 0)
+	admin.LoginSays(t, single, "tier adopt -replace", 0)
 	conn := client.DialAMQP(t, single)
 	client.Declare(t, client.OpenChannel(t, conn), "interim", nil)
 	client.PublishConfirmed(t, conn, "interim", "last")
@@ -52,7 +52,7 @@ func TestAClusterFailsOverToOneNodeAndBack(t *testing.T) {
 	admin.FollowOnce(t, env, c.Nodes[1].Dir)
 	must(t, c.Start())
 	admin.LoginSays(t, c.Nodes[0], "tier status", 0, "started from a standby")
-	admin.LoginSays(t, c.Nodes[0], "tier adopt -force", 0)
+	admin.LoginSays(t, c.Nodes[0], "tier adopt -replace", 0)
 	s.restores = 2
 	s.expectAll(c.Nodes[0])
 	client.ExpectConsumed(t, client.DialAMQP(t, c.Nodes[2]), "interim", []string{"last"})
@@ -134,7 +134,7 @@ func rehearse(t *testing.T, restore string) {
 		t.Error("the bucket has changed")
 	}
 
-	admin.LoginSays(t, b, "tier adopt -force", 0)
+	admin.LoginSays(t, b, "tier adopt -replace", 0)
 	client.ExpectConsumed(t, here, "in", []string{"for the primary"})
 	client.ExpectConsumed(t, there, "out", []string{"a test"})
 }

@@ -48,7 +48,7 @@ func TestACleanStopUploadsASnapshotThatAnAdoptionKeeps(t *testing.T) {
 	must(t, b.Stop())
 	client.ExpectConsumed(t, client.DialAMQP(t, promote(t, env)), "jobs", []string{"last"})
 	admin.LoginSays(t, behind, "tier adopt", 1, "may still be running")
-	admin.LoginSays(t, behind, "tier adopt -force", 0, "is newer than", "tier restore -snapshot")
+	admin.LoginSays(t, behind, "tier adopt -replace", 0, "is newer than", "tier restore -snapshot")
 
 	dir := t.TempDir()
 	out, status := admin.RunCommand(t, harness.Command{Env: env, Args: []string{"tier", "restore", dir}})
@@ -131,9 +131,9 @@ func TestARetiredClusterConfirmsNothingAfterItsSnapshot(t *testing.T) {
 	must(t, client.ExpectText(out, "was run after this snapshot")) // the snapshot still says "retired"
 
 	admin.LoginSays(t, admin.Leader(t, c), "tier retire", 0)
-	admin.LoginSays(t, other.Nodes[0], "tier adopt -force", 0)
+	admin.LoginSays(t, other.Nodes[0], "tier adopt -replace", 0)
 	admin.LoginSays(t, c.Nodes[0], "tier adopt", 1, "cannot cancel the switchover")
-	admin.LoginSays(t, c.Nodes[0], "tier adopt -force", 0)
+	admin.LoginSays(t, c.Nodes[0], "tier adopt -replace", 0)
 	must(t, c.AwaitReady())
 }
 
@@ -147,7 +147,7 @@ func TestAReplacedPrimaryStandsDown(t *testing.T) {
 		fmt.Sprintf(`{"value":{"src-uri":"amqp://guest:guest@%s","dest-uri":"amqp://","src-queue":"in","dest-queue":"in"}}`, remote.AMQP))
 	time.Sleep(3 * time.Second) // the shovel connects, and a snapshot has it
 	second := promote(t, env)
-	admin.LoginSays(t, second, "tier adopt -force", 0)
+	admin.LoginSays(t, second, "tier adopt -replace", 0)
 	awaitNotReady(t, first, "replaced this one")
 	must(t, second.Stop())
 	time.Sleep(2 * time.Second)
@@ -155,7 +155,7 @@ func TestAReplacedPrimaryStandsDown(t *testing.T) {
 
 	// The second one learns only at its start that it was replaced too.
 	third := promote(t, env[:2])
-	admin.LoginSays(t, third, "tier adopt -force", 0)
+	admin.LoginSays(t, third, "tier adopt -replace", 0)
 	must(t, second.Begin())
 	awaitNotReady(t, second, "replaced this one")
 	time.Sleep(10 * time.Second)

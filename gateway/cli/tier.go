@@ -82,9 +82,14 @@ func tierPath(parts ...string) string {
 }
 
 func tierAdopt(fs *flag.FlagSet) apiAction {
-	force := fs.Bool("force", false, "adopt the bucket even if required objects are missing, or its owner may still be running")
+	replace := fs.Bool("replace", false, "adopt the bucket even if its owner may still be running, or after a completed switchover")
+	force := fs.Bool("force", false, "like -replace, and adopt the bucket even if required objects are missing")
 	return func(r *apiRequest) error {
-		answer, err := r.send(http.MethodPost, fmt.Sprintf("%s?force=%t", tierPath("adopt"), *force), nil)
+		path := fmt.Sprintf("%s?force=%t", tierPath("adopt"), *force)
+		if *replace { // a node that is not upgraded yet refuses the parameter
+			path += "&replace=true"
+		}
+		answer, err := r.send(http.MethodPost, path, nil)
 		if err != nil {
 			return err
 		}

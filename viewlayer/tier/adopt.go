@@ -66,20 +66,29 @@ const adoptionGap = 1_000_000
 // silenceMargin allows for an owner's restart, and for a difference between two sites' clocks.
 const silenceMargin = time.Minute
 
+// Insistence says which of its checks an adoption skips.
+type Insistence uint8
+
+const (
+	CheckAll     Insistence = iota
+	ReplaceOwner            // the owner may still be running
+	Force                   // objects may be missing too
+)
+
 // Adopt makes this copy of the log the owner of the bucket. The former owner notices this before
 // its next deletion, and keeps uploading for at most confirmedFor. Objects that only the former
 // owner needs are deleted after Keep, as are snapshots that are newer than this log
 // (Status.Spared).
 //
-// Without force, the error is an *IncompleteError if objects are missing, since the bucket may then
-// be the wrong one. It matches ErrOwnerRuns if this copy may be only a rehearsal.
-func (o *Owner) Adopt(ctx context.Context, force bool) error {
+// The error is an *IncompleteError if objects are missing, since the bucket may then be the wrong
+// one. It matches ErrOwnerRuns if this copy may be only a rehearsal.
+func (o *Owner) Adopt(ctx context.Context, how Insistence) error {
 	needed, err := findNeeds(ctx, o.store)
 	if err != nil {
 		return err
 	}
 	total := len(needed)
-	if force || total == 0 {
+	if how == Force || total == 0 {
 		if err := o.initBucket(ctx); err != nil {
 			return err
 		}
@@ -99,7 +108,7 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 		return err
 	}
 	maps.DeleteFunc(needed, func(_ string, object logstore.RemoteObject) bool { return !o.isLive(object) })
-	if len(needed) > 0 && !force {
+	if len(needed) > 0 && how != Force {
 		return &IncompleteError{len(needed), total}
 	}
 	_, err = o.withRound(ctx, func(ctx context.Context) (round, error) {
@@ -111,7 +120,7 @@ func (o *Owner) Adopt(ctx context.Context, force bool) error {
 		if err != nil {
 			return r, err
 		}
-		if !force && o.mayOwnerRun(r, m) {
+		if how == CheckAll && o.mayOwnerRun(r, m) {
 			return r, fmt.Errorf("%w: it last wrote at %s in %s", ErrOwnerRuns, m.Time.UTC().Format(time.RFC3339), m.Home)
 		}
 		// A bucket replica's round can be so old that a copy of the log recognizes it.

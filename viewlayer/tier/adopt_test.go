@@ -19,7 +19,7 @@ func TestAnAdoptionKeepsNewerSnapshotsRestorable(t *testing.T) {
 	primary.write(20)
 	newest := primary.snapshot()
 	for range 2 { // a repeated adoption must not end the protection
-		s.must(behind.Adopt(t.Context(), false))
+		s.must(behind.Adopt(t.Context(), CheckAll))
 		for range 3 {
 			behind.snapshot()
 			behind.sweepAfter(testKeep / 7)
@@ -33,7 +33,7 @@ func TestAnAdoptionKeepsNewerSnapshotsRestorable(t *testing.T) {
 	}
 	s.pass(testKeep / 2)
 	current, _ := s.restore(behind.snapshot())
-	s.must(current.Adopt(t.Context(), false))
+	s.must(current.Adopt(t.Context(), CheckAll))
 	if all := s.snapshots(); len(all) != 2 || current.Status().Spared != "" {
 		t.Errorf("after tier.keep, the bucket has %+v, and an up-to-date broker the status %+v", all, current.Status())
 	}
@@ -58,7 +58,7 @@ func TestSnapshotsThatReachAReplicaLateAreKeptAndOutranked(t *testing.T) {
 		}
 	}
 	s.must(s.bucket.Put(t.Context(), markOf("id"), mark))
-	s.must(behind.Adopt(t.Context(), false))
+	s.must(behind.Adopt(t.Context(), CheckAll))
 	own := behind.snapshot()
 	for name, data := range late {
 		s.must(s.bucket.Put(t.Context(), name, data))
@@ -89,7 +89,7 @@ func TestAReplicaKeepsPiecesWhoseListIsLate(t *testing.T) {
 	name := snapshotName("id", last.Number)
 	list := s.read(name)
 	s.must(s.bucket.Delete(t.Context(), name))
-	s.must(behind.Adopt(t.Context(), false))
+	s.must(behind.Adopt(t.Context(), CheckAll))
 	var sizes []int
 	for range 5 {
 		behind.write(1)
@@ -112,7 +112,7 @@ func TestRepeatedAdoptionsKeepASparedSnapshot(t *testing.T) {
 	primary.write(1)
 	newest := primary.snapshot()
 	for range sparingsMax + 1 {
-		s.must(current.Adopt(t.Context(), false))
+		s.must(current.Adopt(t.Context(), CheckAll))
 		current, _ = s.restore(current.snapshot())
 	}
 	if _, records := s.restore(newest); records != 1 {
@@ -125,9 +125,9 @@ func TestASwitchoverDoesNotRepeatTheWarningOfAFailover(t *testing.T) {
 	primary := s.newLogWithSnapshots()
 	behind, _ := s.restore(primary.snapshot())
 	primary.snapshot()
-	s.must(behind.Adopt(t.Context(), false))
+	s.must(behind.Adopt(t.Context(), CheckAll))
 	current, _ := s.restore(behind.snapshot())
-	s.must(current.Adopt(t.Context(), false))
+	s.must(current.Adopt(t.Context(), CheckAll))
 	if behind.Status().Spared == "" || current.Status().Spared != "" {
 		t.Errorf("the warnings are %q and %q", behind.Status().Spared, current.Status().Spared)
 	}
@@ -136,7 +136,7 @@ func TestASwitchoverDoesNotRepeatTheWarningOfAFailover(t *testing.T) {
 func TestOnlyAnAdoptionReplacesTheOwner(t *testing.T) {
 	s := newSite(t)
 	primary := s.newLogWithSnapshots()
-	s.must(primary.Adopt(t.Context(), false))
+	s.must(primary.Adopt(t.Context(), CheckAll))
 	expect := func(what string, c *logCopy, want bool) {
 		t.Helper()
 		s.pass(recheckAfter)
@@ -155,7 +155,7 @@ func TestOnlyAnAdoptionReplacesTheOwner(t *testing.T) {
 	primary.expectOwns(false)
 	expect("an owner whose copy took over by accident", primary, false)
 
-	s.must(twin.Adopt(t.Context(), false))
+	s.must(twin.Adopt(t.Context(), CheckAll))
 	backup.opts.Restored = backup.opts.Now()
 	expect("a restored backup", backup, false)
 	expect("a moved directory", moved, false)
@@ -164,7 +164,7 @@ func TestOnlyAnAdoptionReplacesTheOwner(t *testing.T) {
 	s.bucket.Set(buckettest.Fail)
 	expect("the former owner without its bucket", primary, true)
 	s.bucket.Set(buckettest.None)
-	s.must(primary.Adopt(t.Context(), false))
+	s.must(primary.Adopt(t.Context(), CheckAll))
 	expect("an owner that has adopted the bucket again", primary, false)
 }
 
@@ -179,7 +179,7 @@ func TestACopyAdoptsWithoutForceOnlyFromASilentOwner(t *testing.T) {
 	}
 	expectRefused := func(what string, c *logCopy) {
 		t.Helper()
-		if err := c.Adopt(t.Context(), false); !errors.Is(err, ErrOwnerRuns) {
+		if err := c.Adopt(t.Context(), CheckAll); !errors.Is(err, ErrOwnerRuns) {
 			t.Fatalf("%s adopts the bucket with %v", what, err)
 		}
 	}
@@ -192,6 +192,6 @@ func TestACopyAdoptsWithoutForceOnlyFromASilentOwner(t *testing.T) {
 	expectRefused("a rehearsal whose owner is late", late)
 	s.pass(silenceMargin)
 	expectRefused("a copy that is older than the owner's last snapshot", early)
-	s.must(late.Adopt(t.Context(), false))
-	s.must(late.Adopt(t.Context(), false))
+	s.must(late.Adopt(t.Context(), CheckAll))
+	s.must(late.Adopt(t.Context(), CheckAll))
 }

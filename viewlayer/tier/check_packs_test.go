@@ -94,11 +94,11 @@ func TestAdoptionCountsPacksAndPassesTheirRounds(t *testing.T) {
 	commit(0, 1)
 	u.must(u.site.bucket.Put(t.Context(), packsOf("id")+"70/1-OTHER", []byte{1}))
 	c := u.copyTo("b", u.site.bucket)
-	if c.must(c.Adopt(t.Context(), true)); c.Status().Round <= 70 {
+	if c.must(c.Adopt(t.Context(), ReplaceOwner)); c.Status().Round <= 70 {
 		t.Errorf("the adoption begins round %d", c.Status().Round)
 	}
 	u.must(u.site.bucket.Delete(t.Context(), name))
-	if e, is := errors.AsType[*IncompleteError](c.Adopt(t.Context(), false)); !is || *e != (IncompleteError{1, 1}) {
+	if e, is := errors.AsType[*IncompleteError](c.Adopt(t.Context(), CheckAll)); !is || *e != (IncompleteError{1, 1}) {
 		t.Errorf("without the pack, the adoption ends with %v", e)
 	}
 }

@@ -232,15 +232,15 @@ func TestAdoptionLeavesTheFormerOwnerTimeToReturn(t *testing.T) {
 	onlyFirst := c.upload()
 
 	// The other copy gives up an object while it is the owner, and the first one takes over again.
-	s.must(other.Adopt(t.Context(), true))
+	s.must(other.Adopt(t.Context(), ReplaceOwner))
 	c.expectOwns(false)
 	other.kill(both)
 	other.sweepAfter(0)
-	s.must(c.Adopt(t.Context(), false))
+	s.must(c.Adopt(t.Context(), CheckAll))
 	other.expectOwns(false)
 	other.sweepAfter(2 * testKeep)
 
-	s.must(other.Adopt(t.Context(), false))
+	s.must(other.Adopt(t.Context(), CheckAll))
 	other.sweepAfter(testKeep - time.Second)
 	if !s.has(both.Name) || !s.has(onlyFirst.Name) {
 		t.Fatalf("before tier.keep has passed since the adoption, the bucket has only %v", s.contents(""))
@@ -249,11 +249,11 @@ func TestAdoptionLeavesTheFormerOwnerTimeToReturn(t *testing.T) {
 	if left := s.contents("objects/"); len(left) > 0 {
 		t.Fatalf("the new owner leaves %v", left)
 	}
-	if err, is := errors.AsType[*IncompleteError](c.Adopt(t.Context(), false)); !is || err.Missing != 2 {
+	if err, is := errors.AsType[*IncompleteError](c.Adopt(t.Context(), CheckAll)); !is || err.Missing != 2 {
 		t.Fatalf("adopting a bucket without the objects: %v", err)
 	}
 	other.expectOwns(true)
-	s.must(c.Adopt(t.Context(), true))
+	s.must(c.Adopt(t.Context(), Force))
 	c.expectOwns(true)
 }
 
@@ -323,7 +323,7 @@ func TestOwnerOutlastsAFaultyBucket(t *testing.T) {
 		t.Error("a bucket that hangs has confirmed the round")
 	}
 	s.bucket.Set(buckettest.None)
-	s.must(c.Adopt(t.Context(), false))
+	s.must(c.Adopt(t.Context(), CheckAll))
 	c.sweepAfter(0)
 	c.sweepAfter(testKeep)
 	if left := s.contents("objects/"); len(left) != 1 || !s.has(live.Name) || c.Status().Missing != 0 {

@@ -250,7 +250,7 @@ func TestOnlyAnOwnerWhoseNodesCanReadWritesPacks(t *testing.T) {
 	expectPermit(d, true)
 	restored := directOn(d.copyTo("b", d.site.bucket), nil)
 	expectPermit(restored, false)
-	d.must(restored.Adopt(t.Context(), true))
+	d.must(restored.Adopt(t.Context(), ReplaceOwner))
 	expectPermit(restored, true)
 	d.pass(confirmedFor)
 	expectPermit(d, false)
@@ -273,7 +273,7 @@ func TestPacksAreDeletedWithoutAWholeList(t *testing.T) {
 	sh := former.directTopic()
 	d := directOn(former.copyTo("b", endlessList{former.site.bucket}), nil)
 	former.addStub(sh)
-	d.must(d.Adopt(t.Context(), true))
+	d.must(d.Adopt(t.Context(), ReplaceOwner))
 	d.uploaded(sh, 5000)
 	d.expectPacks(2, "at first")
 	for range 3 {

@@ -101,11 +101,11 @@ func TestAStandbyOwnsNoBucketUntilItsAdoptionSucceeds(t *testing.T) {
 		t.Error("the standby has changed the bucket")
 	}
 	s.bucket.Set(buckettest.Fail, buckettest.Put)
-	if err := c.Adopt(t.Context(), false); err == nil || !AwaitsAdoption(c.store) {
+	if err := c.Adopt(t.Context(), CheckAll); err == nil || !AwaitsAdoption(c.store) {
 		t.Errorf("an adoption without write access ends with %v, or counts", err)
 	}
 	s.bucket.Set(buckettest.None)
-	s.must(c.Adopt(t.Context(), false))
+	s.must(c.Adopt(t.Context(), CheckAll))
 	c.expectOwns(true)
 	primary.expectOwns(false)
 }

@@ -74,7 +74,7 @@ func TestRestoreHasTheMomentOfTheSnapshot(t *testing.T) {
 		t.Errorf("the restored log has the hash %x, and the snapshot's was %x", restored, hash)
 	}
 	back.expectOwns(false)
-	s.must(back.Adopt(t.Context(), false))
+	s.must(back.Adopt(t.Context(), CheckAll))
 	if status := back.Status(); !status.SnapshotTime.Equal(taken.Time) || status.SnapshotBytes != taken.Bytes() {
 		t.Errorf("the restored log does not know its snapshot: %+v", status)
 	}

@@ -50,12 +50,6 @@ func (w *world) repeat(line string, enough ...string) {
 	})
 }
 
-// adoptBucket tries without -force first, which fails the run if the bucket lacks an object.
-func (w *world) adoptBucket() {
-	w.repeat("tier adopt", "may still be running")
-	w.repeat("tier adopt -force")
-}
-
 func purge(w *world, f *flow, _ time.Duration) {
 	p, count := &purging{&period{from: time.Now()}, -1}, 0
 	w.mu.Lock()
@@ -257,7 +251,7 @@ func restore(w *world, hold time.Duration) {
 		}
 		w.must(w.cluster.Start())
 		if w.bucket != "" {
-			w.adoptBucket()
+			w.repeat("tier adopt -replace")
 		}
 		w.expectGapHidden()
 		if offset := w.probeOffset(); offset <= lost {

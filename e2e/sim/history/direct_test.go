@@ -226,7 +226,7 @@ func restoreFromBucket(w *world, hold time.Duration) {
 		w.must(err)
 		w.restores.Add(1)
 		w.must(w.cluster.Start())
-		w.adoptBucket()
+		w.repeat("tier adopt -replace")
 		w.abandonPublishes()
 		w.note("restores", "the snapshot is restored")
 	})

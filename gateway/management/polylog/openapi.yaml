@@ -794,7 +794,8 @@ paths:
       operationId: adoptTier
       summary: Let a restored broker take over the bucket and the remote links
       parameters:
-        - {name: force, in: query, schema: {type: boolean}, description: Adopt even if objects are missing or the owner may still be running.}
+        - {name: replace, in: query, schema: {type: boolean}, description: Adopt even if the owner may still be running or a switchover is complete.}
+        - {name: force, in: query, schema: {type: boolean}, description: Like replace. Also adopts if objects are missing.}
       responses:
         "200":
           description: Done, but the bucket has a snapshot that is newer than this broker's data.

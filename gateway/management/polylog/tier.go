@@ -69,20 +69,26 @@ func (c *call) tierStatus() (any, error) {
 }
 
 func adopt(p *httpcall.Parameters) action {
-	force := p.Choice("force", "true", "false") == "true"
+	how := tier.CheckAll
+	if p.Choice("replace", "true", "false") == "true" {
+		how = tier.ReplaceOwner
+	}
+	if p.Choice("force", "true", "false") == "true" {
+		how = tier.Force
+	}
 	return func(c *call) (any, error) {
 		if c.Stats.Tier == nil {
 			return api.NoContent, tier.AdoptWithoutBucket(c.Ctx, c.Store)
 		}
-		if !force && c.Stats.Tier.IsSwitchedOver(c.Ctx) {
+		if how == tier.CheckAll && c.Stats.Tier.IsSwitchedOver(c.Ctx) {
 			return nil, httpcall.Refuse(http.StatusConflict, "cannot cancel the switchover, because another broker has already adopted the bucket; "+
-				"fail back with a standby, or stop that broker and use -force to continue without its data")
+				"fail back with a standby, or stop that broker and use -replace to continue without its data")
 		}
-		err := c.Stats.Tier.Owner.Adopt(c.Ctx, force)
+		err := c.Stats.Tier.Owner.Adopt(c.Ctx, how)
 		if errtype.Is[*tier.IncompleteError](err) {
 			return nil, httpcall.Refuse(http.StatusConflict, "%v; check tier.url, or adopt it anyway with -force", err)
 		} else if errors.Is(err, tier.ErrOwnerRuns) {
-			return nil, httpcall.Refuse(http.StatusConflict, "%v; a rehearsal must not adopt the bucket. To replace that broker and discard its newer data, make sure that it is stopped, and use -force", err)
+			return nil, httpcall.Refuse(http.StatusConflict, "%v; a rehearsal must not adopt the bucket. To replace that broker and discard its newer data, make sure that it is stopped, and use -replace", err)
 		}
 		if err == nil {
 			err = tiering.EndRetirement(c.Ctx, c.Store)

@@ -59,7 +59,7 @@ func (p *primary) replaceLog(cluster string) {
 	must(t, err)
 	p.store, p.shard = store, created.Shard(0)
 	p.owner = tier.NewOwner(store, tier.OwnerOptions{Cluster: cluster, SnapshotInterval: time.Second, Now: time.Now, Token: rand.Text})
-	must(t, p.owner.Adopt(t.Context(), false))
+	must(t, p.owner.Adopt(t.Context(), tier.CheckAll))
 }
 
 // snapshot appends records of 10 KiB, and takes a snapshot.
