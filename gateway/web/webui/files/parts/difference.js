@@ -28,7 +28,7 @@ function align(before, after) {
   }
   /** @type {[string, string][]} */
   const rows = before.slice(0, head).map(line => [' ', line])
-  for (let i = 0, j = 0; i < a.length || j < b.length; ) {
+  for (let i = 0, j = 0; i < a.length || j < b.length;) {
     if (i < a.length && a[i] === b[j]) {
       rows.push([' ', a[i++]])
       j++

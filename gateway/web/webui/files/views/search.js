@@ -87,7 +87,7 @@ export class Search {
     this.error = undefined
     const isWanted = () => this.#run === run && !this.visit.ended
     try {
-      for (let goOn = true; goOn && isWanted(); ) {
+      for (let goOn = true; goOn && isWanted();) {
         this.visit.redraw()
         /** @type {Api.Searched} */
         const answer = await get(this.resource, { ...this.query, ...ask(), next: this.#next })
