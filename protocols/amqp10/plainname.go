@@ -125,13 +125,7 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, er
 	}
 	wasKnown := isTopic
 	isTopic = isTopic || names.Reaches(name, queue.IsSubscription)
-	// A binding may belong to an unrelated application. As a subscriber, a worker would lose jobs.
-	// As a worker, a subscriber would starve the bound queue.
 	isKey := !isTopic && names.IsKey(name)
-	if isKey && n.isSource {
-		return asQueue, raise(wire.PreconditionFailed, "the address %.*q may mean a queue, or the key of a binding on %s; "+
-			"prefix it with queue:// or topic://", nameShown, name, topicExchange)
-	}
 	asTopic := topicAddress(name)
 	asTopic.mayChange = true
 	right := access.Put
@@ -141,6 +135,7 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, er
 	if err := c.Rights().Await(func(p *access.Principal) { // a missing answer from the login backend must not decide the address
 		if stored == nil {
 			p.May(access.Create|right, access.QueueNamed(name))
+			p.May(right, access.QueueNamed(name))
 		} else {
 			p.May(right, access.Topic(stored))
 		}
@@ -161,7 +156,15 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, er
 		stored.Audit(c.Waits, "create", nil, nil)
 	}
 	mayUse := stored != nil && c.Rights().May(right, access.Topic(stored))
+	// Another client may be about to declare the queue, even if this one may not.
+	mayUseLater := stored == nil && topic.CheckAMQPName(name) == nil && c.Rights().May(right, access.QueueNamed(name))
 
+	// A binding may belong to an unrelated application. As a subscriber, a worker would lose jobs.
+	// As a worker, a subscriber would starve the bound queue.
+	if isKey && n.isSource && (mayUse || mayUseLater) {
+		return asQueue, raise(wire.PreconditionFailed, "the address %.*q may mean a queue, or the key of a binding on %s; "+
+			"prefix it with topic://, or with queue://, after which senders no longer reach the binding", nameShown, name, topicExchange)
+	}
 	// Choosing between the log's topic and the subscribers would lose messages if the choice is wrong.
 	if mayUse && !n.isSource {
 		if !isTopic && !hasOtherReaders(names, stored, n.key) || !mayPublishToTopic(c.Rights(), name) {
@@ -171,9 +174,8 @@ func (c *connection) weigh(asQueue address, n naming, isTopic bool) (address, er
 		return asTopic, nil
 	}
 	// An MQTT subscriber or a binding takes no job from a queue: the sender declares it, and then
-	// reaches both.
-	needsQueue := mayUse && (isFirstLevel(name) || stored.IsDeclared()) ||
-		stored == nil && !n.isSource && c.Rights().May(access.Create|right, access.QueueNamed(name))
+	// reaches both. A sender that may not declare it is refused.
+	needsQueue := mayUse && (isFirstLevel(name) || stored.IsDeclared()) || mayUseLater && !n.isSource
 	if !isTopic && (needsQueue || !isKey && !names.IsFilter(name)) {
 		return asQueue, nil
 	}

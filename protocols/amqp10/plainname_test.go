@@ -162,7 +162,7 @@ func TestABindingTakesNoJobFromAWorker(t *testing.T) {
 	b.bind(topicExchange, "orders", "audit")
 	isRefused := func() {
 		t.Helper()
-		if _, err := b.session().NewReceiver(b.ctx, "orders", nil); err == nil || !strings.Contains(err.Error(), "queue:// or topic://") {
+		if _, err := b.session().NewReceiver(b.ctx, "orders", nil); err == nil || !strings.Contains(err.Error(), "topic://, or with queue://") {
 			t.Errorf("a receiver of the plain name: %v", err)
 		}
 	}
@@ -177,6 +177,26 @@ func TestABindingTakesNoJobFromAWorker(t *testing.T) {
 		_, err := b.session().NewReceiver(b.ctx, address, nil)
 		b.check(err)
 	}
+}
+
+func TestABindingGetsAPlainNameOnlyIfItCannotMeanAQueue(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.declare("audit", nil)
+	b.bind(topicExchange, "orders", "audit")
+	b.bind(topicExchange, "amq.events", "audit")
+	b.permit("producer", "", ".*", "")
+	b.permit("publisher", "", `^amq\.topic$`, "")
+	b.permit("stranger", "", "", "")
+
+	_, err := b.begin(b.dialAs("producer")).NewSender(b.ctx, "orders", nil)
+	b.refused(err, wire.UnauthorizedAccess)
+	_, err = b.begin(b.dialAs("stranger")).NewReceiver(b.ctx, "orders", nil)
+	b.refused(err, wire.UnauthorizedAccess)
+	b.relay(b.sender(b.begin(b.dialAs("publisher")), "orders"), "orders", "event", nil)
+	b.relay(b.sender(b.session(), "amq.events"), "amq.events", "event", nil)
+	b.ready("audit", 2)
+	b.lacksQueues("orders")
 }
 
 func TestAWatcherOfManyTopicsTakesNoNameFromAQueue(t *testing.T) {
