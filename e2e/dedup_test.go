@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -161,6 +162,19 @@ func TestDeduplicationAppliesToPublishesOnly(t *testing.T) {
 			must(t, client.Get(t, c.Channel, q).Ack(false))
 			c.Sends("", q, job, true)
 			c.Sends("", q, job, true)
+			c.Holds(q, 1)
+		}
+	})
+	on("transacted", amqp.Table{}, func(t *testing.T, c client.Confirmer, q string) {
+		job := amqp.Publishing{Headers: amqp.Table{"x-deduplication-header": "refresh"}}
+		c.Sends("", q, job, true)
+		worker := client.OpenChannel(t, conn)
+		must(t, worker.Tx())
+		for range 3 {
+			d := client.Get(t, worker, q)
+			must(t, errors.Join(worker.Publish("", q, false, false, job), worker.TxCommit()))
+			c.Holds(q, 0) // the job is still running
+			must(t, errors.Join(worker.Publish("", q, false, false, job), d.Ack(false), worker.Publish("", q, false, false, job), worker.TxCommit()))
 			c.Holds(q, 1)
 		}
 	})

@@ -97,6 +97,9 @@ func (e entry) encode() []byte { return numbers(e.until, int64(e.shard), e.offse
 // for queues that delete settled records.
 type Settled func(ctx context.Context, queue topic.ID, sh logstore.Shard, offset int64) (bool, error)
 
+// Settles reports whether the transaction that is being checked settles a message.
+type Settles func(sh logstore.Shard, offset int64) bool
+
 func queueOf(key string) (id topic.ID) {
 	copy(id[:], key[len(idPrefix):])
 	return id
@@ -121,6 +124,8 @@ type Check struct {
 	Do []logstore.Op
 	// Settled may be set before the first use.
 	Settled Settled
+	// Settles may be set too. The ids of those messages are free.
+	Settles Settles
 
 	store    *logstore.Store
 	now      int64 // Unix milliseconds
@@ -168,6 +173,9 @@ func (c *Check) IsDuplicate(ctx context.Context, key string) (bool, error) {
 	e := decode(c.read)
 	if c.taken[key] || c.now < e.until || c.hasMoved(key, e) {
 		return true, nil
+	}
+	if e.shard != 0 && c.Settles != nil && c.Settles(e.shard, e.offset) {
+		return false, nil
 	}
 	if e.shard != 0 && !c.caughtUp { // the message may have been acknowledged on another node
 		c.caughtUp = true
