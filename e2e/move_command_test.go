@@ -118,16 +118,17 @@ func TestMoveRefusesBadInput(t *testing.T) {
 	client.PublishConfirmed(t, conn, "ranked", "ordinary")
 	client.Declare(t, ch, "log", amqp.Table{"x-queue-type": "stream"})
 	for line, words := range map[string]string{
-		"absent -to-group g":                       "'absent'",
-		"ranked -to-group g":                       "priorities",
-		"log -to-group g":                          "stream queue 'log'",
-		"__claims -to-group g":                     "internal",
-		"q":                                        "'to-group' or 'from-group'",
-		"q -to-group g -from-group g":              "not both",
-		"q -to-group=":                             "'to-group' must have one value",
-		"q -to-group g -timeout 30":                "'timeout' must be a duration",
-		"q -to-group g -timeout -1s":               "'timeout' must be a duration",
-		"q -from-group g":                          "is not moved",
+		"absent -to-group g":          "'absent'",
+		"ranked -to-group g":          "priorities",
+		"log -to-group g":             "stream queue 'log'",
+		"__claims -to-group g":        "internal",
+		"q":                           "'to-group' or 'from-group'",
+		"q -to-group g -from-group g": "not both",
+		"q -to-group=":                "'to-group' must have one value",
+		"q -to-group g -timeout 30":   "'timeout' must be a duration",
+		"q -to-group g -timeout -1s":  "'timeout' must be a duration",
+		"q -from-group g":             "is not moved",
+
 		"q -to-group " + strings.Repeat("g", 9000): "group",
 	} {
 		admin.MoveSays(t, b, line, 1, words)

@@ -63,6 +63,7 @@ var comparisons = []comparison{
 	{"amqp-tls", "amqp", withTLS(rabbitMQWithTLS), []string{"-target", "10", "-steady", "0", "-latency-target", "0"}},
 	{"kafka-tls", "kafka", withTLS(kafkaWithTLS), kafkaLoads("3", "-steady", "0")},
 	{"permissions", "amqp", limitedAndGuest, []string{"-target", "0.97", "-steady", "0", "-latency-target", "0"}},
+
 	{name: "kafka-transactions", part: "transactions"}, // see transactions.go
 	{name: "perftest", part: "perftest"},               // see perftest.go
 	{name: "mqtt", part: "mqtt"},                       // see mqtt.go
