@@ -1,6 +1,7 @@
 package imports_test
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/polylog-broker/polylog/e2e/harness"
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 )
 
 func TestVerdictsHoldInAMoveFromKafka(t *testing.T) {
@@ -27,7 +29,7 @@ func playVerdictScenes(t *testing.T, old string) {
 	for topic, play := range map[string]func(*move){
 		"deployed": aDeploymentWaitsForTheVerdict, "paired": aSecondTopicHoldsNoGroupUp, "afresh": offsetsGoWithTheirTopic,
 		"missed": missedDeletionsAreNamed, "trimmed": aLossOutlastsTheCommand, "forgotten": aGroupIsNotSetPastAForgottenProducer,
-		"marked": aGroupBehindTheFirstMarkerMayMove,
+		"marked": aGroupBehindTheFirstMarkerMayMove, "early": anEarlyConsumerSkipsNothing,
 	} {
 		t.Run(topic, func(t *testing.T) {
 			t.Parallel()
@@ -87,7 +89,7 @@ func aDeploymentWaitsForTheVerdict(m *move) {
 	m.there.client(kgo.ConsumerGroup(silent.name), kgo.ConsumeTopics(m.topic), kgo.DisableAutoCommit())
 	address, err := harness.FreeAddress()
 	must(m.t, err)
-	m.importWith("-follow -back -metrics " + address)
+	follower := m.importWith("-follow -back -metrics " + address)
 	m.awaitRow(silent.name, "must wait: it has members at the source")
 	mayMove(g.name).ends(1, "group deployed-g must wait: it has members at the source", "STILL THERE")
 
@@ -102,9 +104,36 @@ func aDeploymentWaitsForTheVerdict(m *move) {
 
 	g.commit(m.here, 2) // the last report is recent, and no longer true
 	mayMove(g.name).ends(1, "must wait: its offsets were rewound here")
+	follower.stop()
+	m.follow().says("rewound here")
+	m.finish()
+	mayMove(g.name).ends(1, "must wait: its offsets were rewound here")
 	g.awaitOffset(m.here, 2)
 	g.commit(m.there, 2)
 	m.awaitRow(g.name, "may move")
+}
+
+func anEarlyConsumerSkipsNothing(m *move) {
+	g := m.newGroup("g")
+	m.there.write(10)
+	g.commit(m.there, 4)
+	_, err := m.here.CreateTopic(m.t.Context(), 1, 1, nil, m.topic+"-other")
+	must(m.t, err)
+	joined := make(chan struct{}, 1)
+	c := m.here.client(kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(m.topic+"-other"), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()),
+		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) {
+			select {
+			case joined <- struct{}{}:
+			default:
+			}
+		}))
+	client.Arrival(m.t, joined)
+	m.follow()
+	m.here.awaitEnd(10)
+	c.AddConsumeTopics(m.topic)
+	if first := m.here.poll(c, 1)[0].Offset; first != 4 {
+		m.t.Errorf("the group starts at offset %d", first)
+	}
 }
 
 func aSecondTopicHoldsNoGroupUp(m *move) {

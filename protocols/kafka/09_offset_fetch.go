@@ -184,9 +184,14 @@ func (c *call) theseOffsets(asked *kmsg.OffsetFetchRequestGroup) ([]kmsg.OffsetF
 			found := false
 			if err == nil {
 				b.Topic = t.ID
+				// An import stores the offsets before it ends the wait, so this order misses none.
+				awaited := c.server.opts.Groups.CheckImported(asked.Group, t)
 				var e error
 				if b, found, e = c.server.opts.Groups.Fetch(c.conn.namespace, asked.Group, b.TopicPartition); e != nil {
 					return nil, e
+				}
+				if !found && awaited != nil {
+					return nil, awaited
 				}
 				b.Partition = p
 				if _, exists := t.Partition(p); exists && !found && c.server.opts.Groups.MayExpectResets() {

@@ -33,6 +33,9 @@ func (t *Topic) ImportKey(partition int) string {
 	return string(binary.BigEndian.AppendUint32([]byte(t.sourceKey()), uint32(partition)))
 }
 
+// ImportedGroupsPrefix begins the keys in which package group notes the import of offsets.
+func (t *Topic) ImportedGroupsPrefix() string { return t.sourceKey() + "group/" }
+
 // ImportSource returns what a topic is or was imported from, or "".
 func (c *Catalog) ImportSource(t *Topic) string {
 	source, _ := c.store.Get(t.sourceKey())

@@ -237,6 +237,38 @@ func (p *kafkaPartition) inRange(offset int64) int64 {
 	return min(offset, p.next)
 }
 
+// announceOffsets names the groups of each topic before its first record is copied. A consumer that
+// starts too early then waits for its offsets.
+func (k *Kafka) announceOffsets(ctx context.Context) error {
+	var all []importapi.Offsets
+	for _, t := range k.sortedTopics() {
+		if t.state.Source == "" || t.behind() == 0 || slices.ContainsFunc(t.partitions, func(p *kafkaPartition) bool { return p.next > 0 }) {
+			continue
+		}
+		for _, name := range slices.Sorted(maps.Keys(k.groups)) {
+			if slices.ContainsFunc(t.partitions, func(p *kafkaPartition) bool { _, found := k.groups[name].committedIn(p); return found }) {
+				all = append(all, importapi.Offsets{Group: name, Topic: t.requested.Name})
+			}
+		}
+	}
+	for some := range slices.Chunk(all, groupsPerCall) {
+		if _, err := k.postOffsets(ctx, some); err != nil { // writeGroups reports the refusals
+			return err
+		}
+	}
+	return nil
+}
+
+func (k *Kafka) postOffsets(ctx context.Context, all []importapi.Offsets) (refusals importapi.Refusals, err error) {
+	if len(all) == 0 {
+		return nil, nil
+	}
+	if err = k.Post(ctx, k.Vhost, "offsets", all, &refusals); k.Follow && importer.HasStatus(err, http.StatusNotFound) {
+		err = errors.New(err.Error()) // a topic was just deleted here, and the next round imports it again
+	}
+	return refusals, err
+}
+
 // writeGroups sends the node the offsets that have changed or that it lacks, and computes each
 // group's verdict.
 func (k *Kafka) writeGroups(ctx context.Context) error {
@@ -246,27 +278,22 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 			g, h := k.groups[name], k.groupsHere[name]
 			all, blocker := k.offsetsOf(name)
 			g.blocker = k.groupBlocker(g, h, cmp.Or(k.unreadableBlocker(name), blocker))
-			if k.Back && h != nil && (h.Members > 0 || h.isAhead) { // the node would refuse, and that needs no warning
-				continue
-			}
+			runsHere := k.Back && h != nil && (h.Members > 0 || h.isAhead)
 			for _, in := range all {
 				switch isMissing, isLower := h.compare(in); {
+				case runsHere && !isMissing: // the node would refuse, and that needs no warning
 				case !slices.Equal(in.Offsets, g.written[in.Topic]):
 					changed, g.announced = append(changed, in), false
 				case isMissing:
 					changed = append(changed, in)
 				case isLower: // writing it again would undo the first half of a reset
-					g.blocker = cmp.Or(g.blocker, "its offsets were rewound here; reset them at the source too")
+					g.blocker = cmp.Or(g.blocker, importapi.IsRewound)
 				}
 			}
 		}
-		var refusals importapi.Refusals
-		if len(changed) > 0 {
-			if err := k.Post(ctx, k.Vhost, "offsets", changed, &refusals); k.Follow && importer.HasStatus(err, http.StatusNotFound) {
-				return errors.New(err.Error()) // a topic was just deleted here, and the next round imports it again
-			} else if err != nil {
-				return err
-			}
+		refusals, err := k.postOffsets(ctx, changed)
+		if err != nil {
+			return err
 		}
 		for _, in := range changed {
 			reason, g := refusals[in.Group], k.groups[in.Group]
@@ -277,7 +304,7 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 			}
 			g.blocker = cmp.Or(g.blocker, reason)
 			delete(g.written, in.Topic)
-			if reason != importapi.HasMembers && reason != importapi.IsFurther {
+			if reason != importapi.HasMembers && reason != importapi.IsFurther && reason != importapi.IsRewound {
 				k.Leave(groupObject(in.Group), errors.New(reason))
 			} else if k.Back && k.Follow && !slices.Equal(in.Offsets, g.refused[in.Topic]) {
 				g.refused[in.Topic] = in.Offsets // a second importer may have stored newer offsets meanwhile

@@ -245,6 +245,9 @@ func (k *Kafka) round(ctx context.Context) error {
 	if err := k.survey(ctx, false); err != nil {
 		return err
 	}
+	if err := k.announceOffsets(ctx); err != nil {
+		return err
+	}
 	if k.Follow && k.ACLs {
 		k.followACLs(ctx)
 	}

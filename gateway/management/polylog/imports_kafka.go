@@ -81,7 +81,8 @@ func (c *call) importPiece(p importapi.Piece, raw []byte) error {
 	return im.Store(c.Ctx, batches, p.To)
 }
 
-// importOffsets stores groups' offsets. It skips a group that has members here.
+// importOffsets stores groups' offsets. It skips a group that has members here. An empty list
+// announces offsets.
 func (c *call) importOffsets() (any, error) {
 	var all []importapi.Offsets
 	if err := c.decodeBody(&all); err != nil {
@@ -99,7 +100,7 @@ func (c *call) importOffsets() (any, error) {
 	return refusals, api.InParallel(names, func(name string) error {
 		err := c.importGroup(name, byGroup[name])
 		isOwn := httpcall.IsAny(err, new(*group.NonEmptyGroupError), new(*group.InvalidGroupError), new(*group.TypeError), new(*access.RefusedError))
-		if !isOwn && !errors.Is(err, errFurther) {
+		if !isOwn && !errors.Is(err, errFurther) && !errors.Is(err, errRewound) {
 			return err
 		}
 		mu.Lock()
@@ -112,11 +113,11 @@ func (c *call) importOffsets() (any, error) {
 	})
 }
 
-var errFurther = errors.New(importapi.IsFurther)
+var errFurther, errRewound = errors.New(importapi.IsFurther), errors.New(importapi.IsRewound)
 
-// importGroup stores a group's offsets, but never lowers one. It returns errFurther if it skipped
-// an offset for that reason.
-func (c *call) importGroup(name string, topics []importapi.Offsets) (further error) {
+// importGroup stores a group's offsets, but neither lowers one nor undoes a rewind. It returns
+// errFurther or errRewound if it skipped an offset for that reason.
+func (c *call) importGroup(name string, topics []importapi.Offsets) (skipped error) {
 	if err := c.Principal.Allow(access.Read, access.Group(name)); err != nil {
 		return err
 	}
@@ -124,6 +125,12 @@ func (c *call) importGroup(name string, topics []importapi.Offsets) (further err
 		t, err := c.findImported(in.Topic)
 		if err != nil {
 			return err
+		}
+		if len(in.Offsets) == 0 {
+			if err := c.Groups.ExpectImport(c.Ctx, name, t); err != nil {
+				return err
+			}
+			continue
 		}
 		var bookmarks []group.Bookmark
 		for _, o := range in.Offsets {
@@ -133,7 +140,9 @@ func (c *call) importGroup(name string, topics []importapi.Offsets) (further err
 			}
 			bookmarks = append(bookmarks, group.Bookmark{TopicPartition: group.TopicPartition{Partition: o.Partition}, Offset: o.Offset, Metadata: o.Metadata})
 		}
-		if err := c.Groups.Import(c.Ctx, name, t, bookmarks); err != nil {
+		if err := c.Groups.Import(c.Ctx, name, t, bookmarks); errors.Is(err, group.ErrRewound) {
+			skipped = errRewound
+		} else if err != nil {
 			return err
 		}
 		committed, _, err := c.Groups.Committed(name, t)
@@ -141,10 +150,10 @@ func (c *call) importGroup(name string, topics []importapi.Offsets) (further err
 			return err
 		}
 		if slices.ContainsFunc(bookmarks, func(b group.Bookmark) bool { return committed[b.Partition] > b.Offset }) {
-			further = errFurther
+			skipped = errFurther
 		}
 	}
-	return further
+	return skipped
 }
 
 // importACLs adds ACLs. It warns about principals that cannot log in, and about ACLs that exist
