@@ -1,11 +1,13 @@
 package imports_test
 
 import (
+	"errors"
 	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/polylog-broker/polylog/e2e/internal/client"
 	"github.com/polylog-broker/polylog/e2e/sim"
 )
 
@@ -47,6 +49,24 @@ func TestAnAckPolicyPassesTheGateAndARollbackWarnsOfIt(t *testing.T) {
 	j.importSays("-finish -there .* -dry-run", 0, "read the returned backlog twice")
 	j.inShop(`policy set keep .* {"ack-policy":"retain","max-length":5} -apply-to queues`, 0)
 	j.mayMove("-queue billing", 1, "fix the policy 'keep'")
+}
+
+func TestTheStatusNamesWhatAWorkerAtTheSourceEndangers(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"billing": {"x-ack-policy": "retain"}})
+	j.there.work("billing")
+	ch := j.there.channel()
+	_, err := ch.QueueDeclare("single", true, true, false, false, amqp.Table{"x-single-active-consumer": true})
+	must(t, errors.Join(err, ch.QueueBind("single", "single.*", "events", false, nil), ch.Qos(1, 0, false)))
+	jobs, err := ch.Consume("single", "", false, false, false, false, nil)
+	must(t, errors.Join(err, publishNumbered(j.there.channel(), "single", 0, 3)))
+	defer j.join("")()
+	j.statusShows("queue billing: its Kafka and MQTT readers MISS", "queue single must wait: 2 messages are at the source")
+	for range 3 {
+		must(t, client.Next(t, jobs).Ack(false))
+	}
+	j.mayMove("-queue single -wait 1m", 0)
 }
 
 func TestTheDryRunNamesThePresentClientsThatItAffects(t *testing.T) {

@@ -166,7 +166,7 @@ func (v *vhost) rows() (rows []importapi.Row) {
 		object := importapi.Object("queue", name, v.name)
 		row := q.row("queue", name)
 		row.ConsumersHere, row.ConsumersThere, row.Flow = q.counts[here].consumers, q.counts[there].consumers, q.flow.to()
-		row.Trouble = cmp.Or(q.trouble, conflicts[object])
+		row.Trouble = cmp.Or(q.trouble, conflicts[object], q.bypass())
 		if q.flow.isOn {
 			row.Waiting = q.counts[q.flow.from].ready
 		}

@@ -154,6 +154,15 @@ func (v *vhost) judgePinned(q *queue, row *importapi.Row) {
 	}
 }
 
+// bypass says why a queue's other readers miss messages, or returns "". A message that is published
+// and consumed at the source never reaches the log.
+func (q *queue) bypass() string {
+	if !q.retains || q.counts[there].consumers == 0 {
+		return ""
+	}
+	return "its Kafka and MQTT readers MISS what is published and consumed at the source; move its workers first, or read a bound topic"
+}
+
 // warnOfRepeats warns that a backlog that returns after a rollback is appended to the log again.
 func (q *queue) warnOfRepeats(row *importapi.Row) {
 	if row.IsClear() && q.retains && q.counts[here].ready+q.counts[here].consumers > 0 {
@@ -275,9 +284,12 @@ func messagesAre(n int64) string {
 // judge sets a queue's verdict. A backlog without consumers does not block, because starting a
 // consumer is what moves it.
 func (v *vhost) judge(q *queue) (verdict, reason string) {
+	isUnheld := q.isAutoDelete && (q.isSingleActive || v.holders[there] == nil)
 	switch reason, mine, theirs := v.blocker(q), q.stranded(here), q.stranded(there); {
 	case reason != "":
 		return importapi.MustWait, reason
+	case isUnheld && q.counts[there].consumers > 0 && q.counts[there].ready > 0:
+		return importapi.MustWait, messagesAre(q.counts[there].ready) + " at the source, which deletes the queue with its last consumer; let it drain"
 	case q.counts[here].consumers > 0 && q.counts[there].consumers == 0:
 		return importapi.HasMoved, ""
 	case mine > 0 && theirs > 0:
@@ -288,7 +300,7 @@ func (v *vhost) judge(q *queue) (verdict, reason string) {
 		return importapi.MayMove, messagesAre(mine) + " stranded here, until a consumer starts"
 	case q.isDelay && !q.flow.isOn && !q.hasConsumers() && q.counts[there].ready > 0:
 		return importapi.MayMove, messagesAre(q.counts[there].ready) + " waiting at the source to expire and be dead-lettered"
-	case q.isAutoDelete && (q.isSingleActive || v.holders[there] == nil):
+	case isUnheld:
 		return importapi.MayMove, "a copy is deleted with its last consumer, so drain it before that one stops"
 	}
 	return importapi.MayMove, ""
