@@ -152,12 +152,12 @@ func (o *Owner) Adopt(ctx context.Context, how Insistence) error {
 	return nil
 }
 
-// mayOwnerRun reports whether this log is a copy whose original may still run. A running owner
-// writes a round with each snapshot and sweep, so it counts as stopped once it has missed two. It
-// must also have written none since the restore, because the adoption discards that data.
+// mayOwnerRun reports whether this log's original, or its replacement, may still run. A running
+// owner writes a round with each snapshot and sweep, so it counts as stopped once it has missed
+// two. It must also have written none since the restore, because the adoption discards that data.
 func (o *Owner) mayOwnerRun(r round, m mark) bool {
 	isOwner := r.knows(m) && r.Home == o.opts.Home && !AwaitsAdoption(o.store)
-	if isOwner || !o.isCopied(r) {
+	if isOwner || !o.isCopied(r) && !o.isReplacedBy(r, m) {
 		return false
 	}
 	pause := min(cmp.Or(o.opts.SnapshotInterval, sweepInterval), sweepInterval)

@@ -164,7 +164,10 @@ func TestOnlyAnAdoptionReplacesTheOwner(t *testing.T) {
 	s.bucket.Set(buckettest.Fail)
 	expect("the former owner without its bucket", primary, true)
 	s.bucket.Set(buckettest.None)
-	s.must(primary.Adopt(t.Context(), CheckAll))
+	if err := primary.Adopt(t.Context(), CheckAll); !errors.Is(err, ErrOwnerRuns) {
+		t.Fatalf("the former owner takes the bucket back with %v", err)
+	}
+	s.must(primary.Adopt(t.Context(), ReplaceOwner))
 	expect("an owner that has adopted the bucket again", primary, false)
 }
 

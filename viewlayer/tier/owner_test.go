@@ -236,7 +236,7 @@ func TestAdoptionLeavesTheFormerOwnerTimeToReturn(t *testing.T) {
 	c.expectOwns(false)
 	other.kill(both)
 	other.sweepAfter(0)
-	s.must(c.Adopt(t.Context(), CheckAll))
+	s.must(c.Adopt(t.Context(), ReplaceOwner))
 	other.expectOwns(false)
 	other.sweepAfter(2 * testKeep)
 
