@@ -595,9 +595,9 @@ func TestOnlyTheFileKeepsOldDefaults(t *testing.T) {
 	const always = "queue.ack_policy: delete, mqtt.anonymous: local, stomp.anonymous: local"
 	const node = "POLYLOG_NODE=n1 POLYLOG_CLUSTER_LISTEN=127.0.0.1:7000 POLYLOG_CLUSTER_SEEDS=127.0.0.1:7000,127.0.0.1:7001 POLYLOG_CLUSTER_SECRET=only-for-this-test"
 	for environ, want := range map[string]string{
-		"":                                always,
-		"POLYLOG_QUEUE_ACK_POLICY=delete": "",
-		node:                              "cluster.tls: false, cluster.serve_alone: true, " + always,
+		"": always,
+		"POLYLOG_QUEUE_ACK_POLICY=delete POLYLOG_MQTT_ANONYMOUS=local": "stomp.anonymous: local",
+		node: "cluster.tls: false, cluster.serve_alone: true, " + always,
 	} {
 		if got := strings.Join(load(t, file, strings.Fields(environ)).OldDefaults, ", "); got != want {
 			t.Errorf("with %q, the old defaults are %q", environ, got)

@@ -65,20 +65,17 @@ func Load(file string, environ []string, flags []Override) (*Config, error) {
 // findOldDefaults notes the unsafe defaults of earlier releases that the file keeps in effect, as a
 // saved output of `polylog config` does. A variable or a flag is always the operator's choice.
 func (c *Config) findOldDefaults(inFile map[string]string) {
-	note := func(key, value string, applies bool) bool {
-		isKept := applies && inFile[key] != "" && inFile[key] == c.sources[key]
-		if isKept {
+	note := func(key, value string, applies bool) {
+		if applies && inFile[key] != "" && inFile[key] == c.sources[key] {
 			c.OldDefaults = append(c.OldDefaults, key+": "+value)
 		}
-		return isKept
 	}
 	isNode := c.Cluster.Listen != ""
 	note("cluster.tls", "false", isNode && !c.Cluster.TLS.Enabled && len(c.Cluster.NATS) == 0)
 	note("cluster.serve_alone", "true", isNode && c.Cluster.ServeAlone)
-	isSaved := note("queue.ack_policy", "delete", c.Queue.AckPolicy == "delete")
-	// In any other file, these two are how an operator admits local clients.
-	note("mqtt.anonymous", "local", isSaved && c.MQTT.Anonymous == "local")
-	note("stomp.anonymous", "local", isSaved && c.STOMP.Anonymous == "local")
+	note("queue.ack_policy", "delete", c.Queue.AckPolicy == "delete")
+	note("mqtt.anonymous", "local", c.MQTT.Anonymous == "local")
+	note("stomp.anonymous", "local", c.STOMP.Anonymous == "local")
 }
 
 // loader collects the errors, so that an operator sees all of them at once.

@@ -46,7 +46,7 @@ const loginHeader = "Polylog-Login"
 
 // AnonymousClosed warns that a request has stored the broker's first user or grant.
 const AnonymousClosed = "Kafka, MQTT and STOMP clients must now log in, because the broker has a user or a grant, " +
-	"unless kafka.anonymous, mqtt.anonymous or stomp.anonymous is local or all"
+	"unless their PROTOCOL.anonymous is local or all"
 
 // longTimeout is the timeout of a route whose work grows with the size of a vhost or a file.
 const longTimeout = 15 * time.Minute
