@@ -6,7 +6,7 @@
   <artifactId>quarkus-suite</artifactId>
   <version>1</version>
   <properties>
-    <quarkus.version>4.0.2.1</quarkus.version>
+    <quarkus.version>3.34.2</quarkus.version>
     <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
