@@ -591,7 +591,10 @@ func TestASavedConfigurationWithARemovedKeyStillLoads(t *testing.T) {
 
 func TestOnlyTheFileKeepsOldDefaults(t *testing.T) {
 	t.Parallel()
-	file := writeFile(t, "queue: {ack_policy: delete}\ncluster: {tls: false, serve_alone: true}\nmqtt: {anonymous: local}\nstomp: {anonymous: local}\n")
+	if old := load(t, writeFile(t, "mqtt: {anonymous: local}\n"), nil).OldDefaults; old != nil {
+		t.Errorf("a new file keeps %q", old)
+	}
+	file := writeFile(t, "queue: {ack_policy: delete}\ncluster: {tls: false, serve_alone: true}\nmqtt: {anonymous: local}\nstomp: {anonymous: local}\nkafka: {protect_queues: false}\n")
 	const always = "queue.ack_policy: delete, mqtt.anonymous: local, stomp.anonymous: local"
 	const node = "POLYLOG_NODE=n1 POLYLOG_CLUSTER_LISTEN=127.0.0.1:7000 POLYLOG_CLUSTER_SEEDS=127.0.0.1:7000,127.0.0.1:7001 POLYLOG_CLUSTER_SECRET=only-for-this-test"
 	for environ, want := range map[string]string{

@@ -58,13 +58,13 @@ func Load(file string, environ []string, flags []Override) (*Config, error) {
 	if err := errors.Join(l.errs...); err != nil {
 		return nil, err
 	}
-	c.findOldDefaults(inFile)
+	c.findOldDefaults(inFile, l.hasRemovedKeys)
 	return c, nil
 }
 
 // findOldDefaults notes the unsafe defaults of earlier releases that the file keeps in effect, as a
 // saved output of `polylog config` does. A variable or a flag is always the operator's choice.
-func (c *Config) findOldDefaults(inFile map[string]string) {
+func (c *Config) findOldDefaults(inFile map[string]string, isSaved bool) {
 	note := func(key, value string, applies bool) {
 		if applies && inFile[key] != "" && inFile[key] == c.sources[key] {
 			c.OldDefaults = append(c.OldDefaults, key+": "+value)
@@ -74,8 +74,10 @@ func (c *Config) findOldDefaults(inFile map[string]string) {
 	note("cluster.tls", "false", isNode && !c.Cluster.TLS.Enabled && len(c.Cluster.NATS) == 0)
 	note("cluster.serve_alone", "true", isNode && c.Cluster.ServeAlone)
 	note("queue.ack_policy", "delete", c.Queue.AckPolicy == "delete")
-	note("mqtt.anonymous", "local", c.MQTT.Anonymous == "local")
-	note("stomp.anonymous", "local", c.STOMP.Anonymous == "local")
+	// In a file without other signs of an earlier release, these are how an operator admits clients.
+	isSaved = isSaved || len(c.OldDefaults) > 0
+	note("mqtt.anonymous", "local", isSaved && c.MQTT.Anonymous == "local")
+	note("stomp.anonymous", "local", isSaved && c.STOMP.Anonymous == "local")
 }
 
 // loader collects the errors, so that an operator sees all of them at once.
@@ -84,6 +86,8 @@ type loader struct {
 	rows []setting
 	bad  []string // keys whose value could not be parsed, and whose range is therefore not checked
 	errs []error
+
+	hasRemovedKeys bool
 }
 
 func (l *loader) wrong(format string, args ...any) {
@@ -185,6 +189,7 @@ var removedKeys = map[string]string{
 
 func (l *loader) unknown(where, key, hint string) {
 	if why, wasRemoved := removedKeys[key]; wasRemoved {
+		l.hasRemovedKeys = true
 		l.c.Warnings = append(l.c.Warnings, fmt.Sprintf("%s: %s was ignored, because %s", where, key, why))
 		return
 	}
