@@ -16,7 +16,7 @@ import (
 const ownerCheckLimit = 3 * time.Second
 
 var errReplaced = errors.New("another broker has adopted the bucket and replaced this one; " +
-	"to use this one anyway, set tier.ignore_adoption, or stop the other and run 'polylog tier adopt'")
+	"to use this one anyway, set tier.ignore_adoption, or stop the other and run 'polylog tier adopt -replace'")
 
 // standsDown returns errReplaced if this broker must neither accept clients nor connect to remote
 // brokers.

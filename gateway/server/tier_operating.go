@@ -105,7 +105,7 @@ func (g *Gateway) findBucketProblems(l *problemList) {
 	switch {
 	case g.standsDown() != nil:
 		l.add("bucket", true, "Another broker has adopted the bucket, so this one is not ready and has stopped its remote links.",
-			"Stop this broker. To use it anyway, set tier.ignore_adoption, or stop the other one and run 'polylog tier adopt'.")
+			"Stop this broker. To use it anyway, set tier.ignore_adoption, or stop the other one and run 'polylog tier adopt -replace'.")
 	case g.isRetired():
 		l.add("bucket", true, "The cluster was retired for a switchover, and serves no clients.",
 			"Stop all nodes. To cancel the switchover, run 'polylog tier adopt'.")
