@@ -30,6 +30,7 @@ func playVerdictScenes(t *testing.T, old string) {
 		"deployed": aDeploymentWaitsForTheVerdict, "paired": aSecondTopicHoldsNoGroupUp, "afresh": offsetsGoWithTheirTopic,
 		"missed": missedDeletionsAreNamed, "trimmed": aLossOutlastsTheCommand, "forgotten": aGroupIsNotSetPastAForgottenProducer,
 		"marked": aGroupBehindTheFirstMarkerMayMove, "early": anEarlyConsumerSkipsNothing,
+		"waiting": aWaitingConsumerStaysInRange,
 	} {
 		t.Run(topic, func(t *testing.T) {
 			t.Parallel()
@@ -105,12 +106,15 @@ func aDeploymentWaitsForTheVerdict(m *move) {
 	g.commit(m.here, 2) // the last report is recent, and no longer true
 	mayMove(g.name).ends(1, "must wait: its offsets were rewound here")
 	follower.stop()
+	g.commit(m.here, 3)
 	m.follow().says("rewound here")
 	m.finish()
 	mayMove(g.name).ends(1, "must wait: its offsets were rewound here")
-	g.awaitOffset(m.here, 2)
-	g.commit(m.there, 2)
+	g.awaitOffset(m.here, 3)
+	g.commit(m.there, 3)
 	m.awaitRow(g.name, "may move")
+	g.commit(m.there, 5)
+	g.awaitOffset(m.here, 5)
 }
 
 func anEarlyConsumerSkipsNothing(m *move) {
@@ -133,6 +137,18 @@ func anEarlyConsumerSkipsNothing(m *move) {
 	c.AddConsumeTopics(m.topic)
 	if first := m.here.poll(c, 1)[0].Offset; first != 4 {
 		m.t.Errorf("the group starts at offset %d", first)
+	}
+}
+
+// A consumer that has auto-created the topic here is at offset 0, which the source has removed.
+func aWaitingConsumerStaysInRange(m *move) {
+	m.there.write(5)
+	m.there.empty()
+	m.there.write(5)
+	m.importWith("").ends(0)
+	c := m.here.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{m.topic: {0: kgo.NewOffset().At(0)}}), kgo.ConsumeResetOffset(kgo.NoResetOffset()))
+	if first := m.here.poll(c, 1)[0].Offset; first != 5 {
+		m.t.Errorf("the consumer starts at offset %d", first)
 	}
 }
 

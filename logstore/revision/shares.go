@@ -16,5 +16,5 @@ const FormerSchemaIDs = 12
 // ImportedGaps is the revision from which a key keeps the gap before an import's first record.
 const ImportedGaps = 12
 
-// ImportedOffsets is the revision from which a key notes the import of a group's offsets.
+// ImportedOffsets is the revision from which keys note a group's awaited offsets and rewinds.
 const ImportedOffsets = 12

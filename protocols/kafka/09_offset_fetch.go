@@ -40,12 +40,11 @@ func (c *call) offsetFetch() {
 	answer := func(err error) {
 		if err != nil {
 			for i := range resp.Groups {
-				g := &resp.Groups[i]
-				g.ErrorCode, g.Topics = c.code(&group.UnavailableError{Err: err}), refusedOffsets(req.Version, &asked[i])
+				c.refuseOffsets(&asked[i], &resp.Groups[i], &group.UnavailableError{Err: err})
 			}
 		}
 		if req.Version < 8 {
-			flattenOffsets(req.Version, resp)
+			flattenOffsets(resp)
 		}
 		c.respond(resp)
 	}
@@ -77,15 +76,12 @@ func withoutRepeatedOffsets(asked []kmsg.OffsetFetchRequestGroup) []kmsg.OffsetF
 }
 
 // flattenOffsets moves the only group's result to the top level, as versions before 8 expect.
-func flattenOffsets(version int16, resp *kmsg.OffsetFetchResponse) {
+func flattenOffsets(resp *kmsg.OffsetFetchResponse) {
 	g := resp.Groups[0]
 	resp.Groups, resp.ErrorCode = nil, g.ErrorCode
 	for _, t := range g.Topics {
 		out := kmsg.OffsetFetchResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
-			if version < 2 && g.ErrorCode != codeNone { // version 1 has no top-level error
-				p.ErrorCode = g.ErrorCode
-			}
 			out.Partitions = append(out.Partitions, kmsg.OffsetFetchResponseTopicPartition{Partition: p.Partition, Offset: p.Offset, LeaderEpoch: p.LeaderEpoch,
 				Metadata: p.Metadata, ErrorCode: p.ErrorCode})
 		}
@@ -114,8 +110,7 @@ func (c *call) fetchOffsets(asked *kmsg.OffsetFetchRequestGroup, out *kmsg.Offse
 		out.Topics, err = c.theseOffsets(asked)
 	}
 	if err != nil {
-		out.ErrorCode = c.code(err)
-		out.Topics = refusedOffsets(c.version, asked)
+		c.refuseOffsets(asked, out, err)
 	}
 }
 
@@ -133,19 +128,24 @@ func (c *call) refuseUnstable(out *kmsg.OffsetFetchResponseGroup, pending map[gr
 	}
 }
 
-// refusedOffsets adds an error to each partition, for versions without a top-level error.
-func refusedOffsets(version int16, asked *kmsg.OffsetFetchRequestGroup) (topics []kmsg.OffsetFetchResponseGroupTopic) {
-	if version >= 2 {
-		return nil
+// refuseOffsets fails a group's request. Version 1 has errors only in its partitions.
+//
+// DEVIATES: a request to wait is repeated in each partition up to version 7. aiokafka reads only
+// those errors, and would otherwise reset its position.
+func (c *call) refuseOffsets(asked *kmsg.OffsetFetchRequestGroup, out *kmsg.OffsetFetchResponseGroup, err error) {
+	out.ErrorCode, out.Topics = c.code(err), nil
+	if c.version >= 8 || c.version >= 2 && out.ErrorCode != codeCoordinatorLoadInProgress {
+		return
 	}
 	for _, in := range asked.Topics {
-		out := kmsg.OffsetFetchResponseGroupTopic{Topic: in.Topic}
+		t := kmsg.OffsetFetchResponseGroupTopic{Topic: in.Topic}
 		for _, p := range in.Partitions {
-			out.Partitions = append(out.Partitions, fetchedOffset(group.Bookmark{TopicPartition: group.TopicPartition{Partition: p}}, false))
+			refused := fetchedOffset(group.Bookmark{TopicPartition: group.TopicPartition{Partition: p}}, false)
+			refused.ErrorCode = out.ErrorCode
+			t.Partitions = append(t.Partitions, refused)
 		}
-		topics = append(topics, out)
+		out.Topics = append(out.Topics, t)
 	}
-	return topics
 }
 
 // allOffsets returns the group's committed offsets in the topics that the client may see.
@@ -191,6 +191,7 @@ func (c *call) theseOffsets(asked *kmsg.OffsetFetchRequestGroup) ([]kmsg.OffsetF
 					return nil, e
 				}
 				if !found && awaited != nil {
+					c.server.complain("group %.100q waits for its offsets in topic '%s'; run 'polylog import kafka', or reset the group", asked.Group, t.Name)
 					return nil, awaited
 				}
 				b.Partition = p

@@ -8,7 +8,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/group"
 )
 
-func TestAGroupWaitsForItsImportedOffsets(t *testing.T) {
+func TestAGroupWaitsForItsImportedOffsetsAndKeepsItsRewinds(t *testing.T) {
 	t.Parallel()
 	check := func(err error) {
 		t.Helper()
@@ -25,17 +25,40 @@ func TestAGroupWaitsForItsImportedOffsets(t *testing.T) {
 		t.Helper()
 		asked := []kmsg.OffsetFetchRequestTopic{{Topic: "orders", Partitions: []int32{0}}}
 		resp := b.dial().ask(&kmsg.OffsetFetchRequest{Version: 7, Group: name, Topics: asked}).(*kmsg.OffsetFetchResponse)
-		if resp.ErrorCode != code || code == codeNone && resp.Topics[0].Partitions[0].Offset != offset {
+		if p := resp.Topics[0].Partitions[0]; resp.ErrorCode != code || p.ErrorCode != code || p.Offset != offset {
 			t.Errorf("%s gets %+v", name, resp)
 		}
 	}
 	for _, name := range []string{"early", "abandoned"} {
 		check(b.opts.Groups.ExpectImport(ctx, name, tp))
-		expect(name, codeCoordinatorLoadInProgress, 0)
+		expect(name, codeCoordinatorLoadInProgress, -1)
 	}
 	expect("new", codeNone, -1)
-	check(b.opts.Groups.Import(ctx, "early", tp, []group.Bookmark{{Offset: 0}}))
-	expect("early", codeNone, 0)
+	importTo := func(offset, kept int64) {
+		t.Helper()
+		if isRewound, err := b.opts.Groups.Import(ctx, "early", tp, []group.Bookmark{{Offset: offset}}); err != nil || isRewound != (kept < offset) {
+			t.Errorf("importing offset %d: %v, %v", offset, isRewound, err)
+		}
+		expect("early", codeNone, kept)
+	}
+	importTo(0, 0)
+
+	// A rewind holds until the source is rewound too, or has passed it.
+	rewind := func() {
+		txn, err := b.opts.Groups.Committing("early", tp, 0, []int64{2})
+		check(err)
+		_, err = b.opts.Store.Commit(ctx, txn)
+		check(err)
+	}
+	importTo(12, 12)
+	rewind()
+	importTo(12, 2)
+	importTo(10, 2)
+	importTo(13, 13)
+	rewind()
+	importTo(2, 2)
+	importTo(8, 8)
+
 	check(b.opts.Topics.EndImport(ctx, tp))
 	expect("abandoned", codeNone, -1)
 }

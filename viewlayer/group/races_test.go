@@ -43,7 +43,7 @@ func openRacer(t *testing.T, store *logstore.Store, _ string) racetest.Steps {
 		"commit": func(words []string) any {
 			return racetest.ErrorOf(c.Commit(ctx, &CommitRequest{Namespace: "/", Group: "g", Generation: -1, Retention: -1, Bookmarks: bookmarks(words)}))
 		},
-		"import": func(words []string) any { return c.Import(ctx, "g", orders, bookmarks(words)) },
+		"import": func(words []string) any { return racetest.ErrorOf(c.Import(ctx, "g", orders, bookmarks(words))) },
 		"sweep":  func([]string) any { return racetest.ErrorOf(c.Sweep()) },
 		"join": func([]string) any {
 			(&office{t: t, c: c}).enter("g")

@@ -10,8 +10,9 @@ import (
 )
 
 // A gap in a partition without records moves the partition's start, for example if the source's
-// first transaction is aborted. A consumer that waits there would be out of range, and skip to the
-// end. The gap is therefore stored next to the import key, as two uvarints, and stays in range.
+// first records are deleted or aborted. A consumer that waits there would be out of range, and skip
+// to the end. The gap is therefore stored next to the import key, as two uvarints, and stays in
+// range.
 
 func gapKey(importKey string) string { return importKey + "g" }
 
@@ -22,8 +23,7 @@ func storedGap(s *logstore.Store, importKey string) (gap logstore.Range) {
 	return logstore.Range{From: int64(from), To: int64(to)}
 }
 
-// NoteGap announces offsets that are in range at the source, but have no committed record. Call it
-// before Store passes them.
+// NoteGap announces offsets that have no record. Call it before Store passes them.
 func (im *Import) NoteGap(ctx context.Context, gap logstore.Range) error {
 	if live, _ := im.store.Live(im.shard); live > 0 || gap.From < im.end || gap.From >= gap.To || !im.store.AllHaveRevision(revision.ImportedGaps) {
 		return nil

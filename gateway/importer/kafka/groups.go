@@ -259,6 +259,15 @@ func (k *Kafka) announceOffsets(ctx context.Context) error {
 	return nil
 }
 
+// isBeyondCopy reports whether one of a group's offsets in a topic awaits records from the source.
+func (k *Kafka) isBeyondCopy(g *kafkaGroup, in importapi.Offsets) bool {
+	t := k.topics[topic.KafkaName(in.Topic)]
+	return !t.state.Finished && slices.ContainsFunc(t.partitions, func(p *kafkaPartition) bool {
+		at, _ := g.committedIn(p)
+		return min(at, p.end) > p.next
+	})
+}
+
 func (k *Kafka) postOffsets(ctx context.Context, all []importapi.Offsets) (refusals importapi.Refusals, err error) {
 	if len(all) == 0 {
 		return nil, nil
@@ -282,6 +291,8 @@ func (k *Kafka) writeGroups(ctx context.Context) error {
 			for _, in := range all {
 				switch isMissing, isLower := h.compare(in); {
 				case runsHere && !isMissing: // the node would refuse, and that needs no warning
+				case isMissing && k.isBeyondCopy(g, in): // a lowered offset would end the group's wait too early
+					changed = append(changed, importapi.Offsets{Group: name, Topic: in.Topic})
 				case !slices.Equal(in.Offsets, g.written[in.Topic]):
 					changed, g.announced = append(changed, in), false
 				case isMissing:

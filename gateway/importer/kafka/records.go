@@ -224,10 +224,6 @@ func (s *shipment) take(p *kafkaPartition, in *kmsg.FetchResponseTopicPartition)
 
 func (s *shipment) add(p *kafkaPartition, batches []record.Batch, next int64) {
 	piece := importapi.Piece{Topic: p.topic.requested.Name, Partition: int(p.index), From: p.next, To: next}
-	piece.Gap = next - p.from()
-	if len(batches) > 0 {
-		piece.Gap = batches[0].BaseOffset() - p.from()
-	}
 	if p.last.offset == p.next-1 {
 		piece.Before = p.last.checksum
 	}

@@ -75,7 +75,7 @@ func (c *call) importPiece(p importapi.Piece, raw []byte) error {
 	if len(batches) > 0 {
 		first = batches[0].BaseOffset()
 	}
-	if err := im.NoteGap(c.Ctx, logstore.Range{From: first - p.Gap, To: first}); err != nil {
+	if err := im.NoteGap(c.Ctx, logstore.Range{From: p.From, To: first}); err != nil {
 		return err
 	}
 	return im.Store(c.Ctx, batches, p.To)
@@ -140,10 +140,10 @@ func (c *call) importGroup(name string, topics []importapi.Offsets) (skipped err
 			}
 			bookmarks = append(bookmarks, group.Bookmark{TopicPartition: group.TopicPartition{Partition: o.Partition}, Offset: o.Offset, Metadata: o.Metadata})
 		}
-		if err := c.Groups.Import(c.Ctx, name, t, bookmarks); errors.Is(err, group.ErrRewound) {
-			skipped = errRewound
-		} else if err != nil {
+		if isRewound, err := c.Groups.Import(c.Ctx, name, t, bookmarks); err != nil {
 			return err
+		} else if isRewound {
+			skipped = errRewound
 		}
 		committed, _, err := c.Groups.Committed(name, t)
 		if err != nil {

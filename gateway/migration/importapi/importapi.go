@@ -77,8 +77,6 @@ type Piece struct {
 	From      int64  `json:"from"`
 	To        int64  `json:"to"`
 	Bytes     int    `json:"bytes"`
-	// Gap counts the offsets before the first batch, or before To, that are in range at the source.
-	Gap int64 `json:"gap,omitempty"`
 	// Before is the Checksum of the source's record at From-1, if the importer has read it.
 	Before *uint32 `json:"before,omitempty"`
 }
