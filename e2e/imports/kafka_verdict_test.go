@@ -145,7 +145,12 @@ func aWaitingConsumerStaysInRange(m *move) {
 	m.there.write(5)
 	m.there.empty()
 	m.there.write(5)
+	m.newGroup("abandoned").commit(m.there, 2)
 	m.importWith("").ends(0)
+	starts, err := m.here.ListStartOffsets(m.t.Context(), m.topic)
+	if start, _ := starts.Lookup(m.topic, 0); err != nil || start.Offset != 5 {
+		m.t.Errorf("the earliest offset is %d: %v", start.Offset, err)
+	}
 	c := m.here.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{m.topic: {0: kgo.NewOffset().At(0)}}), kgo.ConsumeResetOffset(kgo.NoResetOffset()))
 	if first := m.here.poll(c, 1)[0].Offset; first != 5 {
 		m.t.Errorf("the consumer starts at offset %d", first)

@@ -119,7 +119,7 @@ type Refusals map[string]string
 const (
 	HasMembers = "it has members here"
 	IsFurther  = "it is further here than at the source, and was NOT set back; if it should be, use `polylog group reset`"
-	IsRewound  = "its offsets were rewound here; reset them at the source too"
+	IsRewound  = "its offsets were rewound here; reset them to the same offsets on both sides"
 )
 
 // ACLsCompared is the response of the route acls. It describes the node after the request.
