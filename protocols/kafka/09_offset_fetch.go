@@ -178,21 +178,21 @@ func (c *call) theseOffsets(asked *kmsg.OffsetFetchRequestGroup) ([]kmsg.OffsetF
 		in, out := &asked.Topics[i], &topics[i]
 		out.Topic, out.TopicID = in.Topic, in.TopicID
 		t, err := c.namedTopic(access.Describe, in.Topic, in.TopicID, c.version >= 10)
+		if err == nil {
+			if err := c.server.opts.Groups.CheckImported(asked.Group, t); err != nil {
+				c.server.complain("group %.100q waits for its offsets in topic '%s'; run 'polylog import kafka', or reset the group", asked.Group, t.Name)
+				return nil, err
+			}
+		}
 		out.Partitions = make([]kmsg.OffsetFetchResponseGroupTopicPartition, len(in.Partitions))
 		for j, p := range in.Partitions {
 			b := group.Bookmark{TopicPartition: group.TopicPartition{Partition: p}}
 			found := false
 			if err == nil {
 				b.Topic = t.ID
-				// An import stores the offsets before it ends the wait, so this order misses none.
-				awaited := c.server.opts.Groups.CheckImported(asked.Group, t)
 				var e error
 				if b, found, e = c.server.opts.Groups.Fetch(c.conn.namespace, asked.Group, b.TopicPartition); e != nil {
 					return nil, e
-				}
-				if !found && awaited != nil {
-					c.server.complain("group %.100q waits for its offsets in topic '%s'; run 'polylog import kafka', or reset the group", asked.Group, t.Name)
-					return nil, awaited
 				}
 				b.Partition = p
 				if _, exists := t.Partition(p); exists && !found && c.server.opts.Groups.MayExpectResets() {

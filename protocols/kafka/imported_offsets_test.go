@@ -43,6 +43,10 @@ func TestAGroupWaitsForItsImportedOffsetsAndKeepsItsRewinds(t *testing.T) {
 	}
 	importTo(0, 0)
 
+	// The importer repeats its announcement when an empty topic gets records.
+	check(b.opts.Groups.ExpectImport(ctx, "early", tp))
+	check(b.opts.Groups.CheckImported("early", tp))
+
 	// A rewind holds until the source is rewound too, or has passed it.
 	rewind := func() {
 		txn, err := b.opts.Groups.Committing("early", tp, 0, []int64{2})

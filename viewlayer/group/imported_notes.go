@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/logstore/revision"
@@ -56,13 +57,18 @@ func (c *Coordinator) awaitsImport(group string, t *topic.Topic) bool {
 	return awaits
 }
 
-// CheckImported returns an *UnavailableError between ExpectImport and Import. A consumer that was
-// told that it has no offset would start at the end, and skip the records copied so far.
+// CheckImported returns an *UnavailableError from ExpectImport until the group has any offset in
+// the topic. A consumer that was told that it has none would start at the end, and skip the records
+// copied so far.
 func (c *Coordinator) CheckImported(group string, t *topic.Topic) error {
-	if t.Importing && c.awaitsImport(group, t) {
+	if !t.Importing || !c.awaitsImport(group, t) {
+		return nil
+	}
+	offsets, _, err := c.Committed(group, t)
+	if err == nil && slices.Max(offsets) < 0 {
 		return &UnavailableError{Group: group, Err: errNotImported}
 	}
-	return nil
+	return err
 }
 
 // rewoundFrom returns the offset from which a group was set back in a partition, or 0.
