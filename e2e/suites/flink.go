@@ -74,7 +74,18 @@ func flinkScenario(ctx context.Context, address string, s *steps) (err error) {
 		}
 		return queue.holds(flinkLimit + flushed)
 	})
-	s.await("once the queue is consumed, it gets every record once", queue.drain)
+	// The sink throws when it is closed after a refusal, and Flink then ends its task manager. A real
+	// cluster restarts that, and a MiniCluster does not.
+	s.await("the queue is consumed up to the checkpoint", func() error {
+		if err := queue.drain(); errors.Is(err, errWrong) || queue.next < flushed {
+			return err
+		}
+		return nil
+	})
+	if err := s.program.Crash(); err != nil {
+		return err
+	}
+	s.await("after a restart, the queue gets every record once", queue.drain)
 	s.await("the topic has every record once", topic.reach(ctx, flinkRecords))
 	s.await("the job finishes, and no commit was refused", func() error {
 		if !strings.Contains(s.program.Log(), "the job has finished") || strings.Contains(s.broker.Log(), "cannot commit") {

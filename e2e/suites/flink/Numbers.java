@@ -9,6 +9,7 @@ import org.apache.flink.api.common.eventtime.WatermarkStrategy;
 import org.apache.flink.api.common.functions.MapFunction;
 import org.apache.flink.api.common.serialization.SimpleStringSchema;
 import org.apache.flink.api.common.typeinfo.Types;
+import org.apache.flink.api.connector.source.util.ratelimit.RateLimiterStrategy;
 import org.apache.flink.configuration.Configuration;
 import org.apache.flink.connector.base.DeliveryGuarantee;
 import org.apache.flink.connector.datagen.source.DataGeneratorSource;
@@ -47,11 +48,8 @@ public class Numbers {
             .setTransactionalIdPrefix("numbers")
             .setProperty("transaction.timeout.ms", "900000")
             .build();
-        // Flink's rate limiter allows bursts, and a checkpoint above the queue's limit would never fit.
-        DataGeneratorSource<Long> source = new DataGeneratorSource<>(n -> {
-            Thread.sleep(10);
-            return n;
-        }, Long.parseLong(args[2]), Types.LONG);
+        DataGeneratorSource<Long> source =
+            new DataGeneratorSource<>(n -> n, Long.parseLong(args[2]), RateLimiterStrategy.perSecond(200), Types.LONG);
 
         StreamExecutionEnvironment env = StreamExecutionEnvironment.createLocalEnvironment(1, settings);
         env.fromSource(source, WatermarkStrategy.noWatermarks(), "numbers")
