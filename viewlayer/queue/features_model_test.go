@@ -72,6 +72,7 @@ const (
 type featureMessage struct {
 	body, id         string
 	idUntil          int64 // the end of its deduplication window; 0 if it was never stored
+	isSettling       bool  // the transaction that is being committed settles it, which frees its id
 	stage            stage
 	priority         int
 	order            int64 // within its priority; 0 while its place at the tail is not known
@@ -116,7 +117,7 @@ func (m *featureModel) exceeds(xs []*featureMessage) bool {
 
 func (m *featureModel) isDuplicate(x *featureMessage) bool {
 	return m.dedupWindow > 0 && slices.ContainsFunc(m.messages, func(first *featureMessage) bool {
-		return first.id == x.id && (first.stage < stageParked || m.now < first.idUntil)
+		return first.id == x.id && (first.stage < stageParked && !first.isSettling || m.now < first.idUntil)
 	})
 }
 

@@ -329,6 +329,10 @@ func (h *featureHistory) transact() {
 	g, published := h.collect(h.r.IntN(3))
 	h.t.Log("transaction up to", h.order)
 	err := h.holders[holder].Commit(h.t.Context(), leases[:acks], leases[acks:], g)
+	for _, x := range held {
+		x.isSettling = true
+		defer func() { x.isSettling = false }()
+	}
 	if before := h.m.messages; slices.ContainsFunc(published, h.m.publish) {
 		h.m.messages = before
 		if !errors.As(err, new(*publish.OverflowError)) {
