@@ -99,15 +99,18 @@ func TestCommitStoresItsFailuresDurably(t *testing.T) {
 	w := startWorker(t, nil)
 	w.stock("poison", 1, map[string]any{"x-queue-type": "quorum"})
 	w.receive(fromIn, "poison", 0)
-	job, _ := w.grant(0)
-	id := w.declareTxn()
-	w.send(&wire.Disposition{Role: wire.Receiver, First: job, Last: job, Settled: true, State: wire.State{Kind: wire.Modified, DeliveryFailed: true, TxnID: id}})
-	if s := w.discharge(id, false); s.Kind != wire.Accepted {
-		t.Fatalf("the commit is %+v", s.Error)
+	const failures = 2 // a delivery that the power cut interrupts would count as one, too
+	for attempt := range uint32(failures) {
+		job, _ := w.grant(attempt)
+		id := w.declareTxn()
+		w.send(&wire.Disposition{Role: wire.Receiver, First: job, Last: job, Settled: true, State: wire.State{Kind: wire.Modified, DeliveryFailed: true, TxnID: id}})
+		if s := w.discharge(id, false); s.Kind != wire.Accepted {
+			t.Fatalf("the commit is %+v", s.Error)
+		}
 	}
 	r, err := w.afterPowerCut().session().NewReceiver(w.ctx, "poison", nil)
 	w.check(err)
-	if m, err := r.Receive(w.ctx, nil); err != nil || m.Header.DeliveryCount != 1 {
+	if m, err := r.Receive(w.ctx, nil); err != nil || m.Header.DeliveryCount != failures {
 		t.Errorf("got %+v, %v", m.Header, err)
 	}
 }
