@@ -25,13 +25,13 @@ func (c *connection) settledPast(uploads bool) error {
 // beforePublish keeps a message from overtaking the session's earlier requeues, or the outcome on
 // any session that frees its deduplication id.
 func (s *session) beforePublish(to *exchange.Route) {
-	if s.c.freedIDs.NotePublish(to) {
+	s.c.freedIDs.Await(to, func() bool {
+		areOrdered := true
 		for _, other := range s.c.sessions {
-			if other.barrier.Await() == nil {
-				other.awaitOutcomes()
-			}
+			areOrdered = other.barrier.Await() == nil && other.awaitOutcomes() && areOrdered
 		}
-	}
+		return areOrdered
+	})
 	if s.requeues.NotePublish(to) && s.awaitRequeues() {
 		s.requeues.NoteOrdered()
 	}

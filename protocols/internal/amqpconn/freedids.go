@@ -5,7 +5,6 @@ import (
 
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
-	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // FreedIDs decides when a connection's publish must wait for its acks and final rejects, which free
@@ -28,23 +27,31 @@ func (f *FreedIDs) Note(l queue.Lease) {
 	}
 }
 
-// NotePublish reports whether a publish must wait for all of the connection's earlier settlements,
-// which are then forgotten.
-func (f *FreedIDs) NotePublish(to *exchange.Route) (waits bool) {
-	for _, t := range to.Queues {
-		if t.DedupWindow > 0 && f.forgetIfNoted(t.ID) {
-			return true
-		}
+// Await calls flush if a publish must wait for the connection's earlier settlements. flush reports
+// whether they are ordered. If they are not, the next publish waits for them again.
+func (f *FreedIDs) Await(to *exchange.Route, flush func() bool) {
+	noted := f.takeIfNoted(to)
+	if noted == nil || flush() {
+		return
 	}
-	return false
-}
-
-func (f *FreedIDs) forgetIfNoted(id topic.ID) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !f.queues.mayHave(id) {
-		return false
+	for _, id := range noted {
+		f.queues.add(id)
 	}
-	f.queues = f.queues[:0]
-	return true
+}
+
+// takeIfNoted removes and returns all noted queues, if the route leads to one of them. They are
+// removed before the wait, because other goroutines can note later settlements during it.
+func (f *FreedIDs) takeIfNoted(to *exchange.Route) (noted queueSet) {
+	for i := 0; i < len(to.Queues) && noted == nil; i++ {
+		if t := to.Queues[i]; t.DedupWindow > 0 {
+			f.mu.Lock()
+			if f.queues.mayHave(t.ID) {
+				noted, f.queues = f.queues, nil
+			}
+			f.mu.Unlock()
+		}
+	}
+	return noted
 }
