@@ -64,7 +64,7 @@ class Tab {
     const query = typeof parts.at(-1) === 'object' ? `?${new URLSearchParams(parts.pop())}` : ''
     await this.page.evaluate(
       hash => {
-        document.querySelector('dialog')?.close()
+        document.querySelector('dialog[open]')?.close()
         document.querySelector('main').replaceChildren()
         if (location.hash === hash) dispatchEvent(new Event('hashchange'))
         else location.hash = hash

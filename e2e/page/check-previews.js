@@ -125,6 +125,25 @@ scene('a time keeps its zone, and an impossible one is refused', async () => {
   }
 })
 
+scene('a question that has just appeared is closed when the user leaves its view', async tab => {
+  await fill(await amqp(), 'left', numbered(1), { 'x-ack-policy': 'retain' })
+  await commit(await kafka('admin'), 'leavers', 'left', 0)
+  await tab.go('groups', '/', 'leavers')
+  await tab.press('Reset')
+  await tab.page.evaluate(() => {
+    // The observer runs before the close event of the form, which the question replaces.
+    const observer = new MutationObserver(() => {
+      observer.disconnect()
+      history.pushState(null, '', '#/policies')
+      dispatchEvent(new Event('hashchange'))
+    })
+    observer.observe(document.body, { childList: true })
+  })
+  await tab.submit('Dry run')
+  await tab.sees('New policy')
+  equal(await tab.dialog.count(), 0, 'the number of open dialogs')
+})
+
 scene('a double click redrives one letter, and Redrive all only those that it has counted', async tab => {
   const channel = await amqp()
   await fill(channel, 'tomb', [])

@@ -16,7 +16,8 @@ import { toast } from './toast.js'
  *   next step, such as the result of a dry run
  */
 
-export const closeDialog = () => document.querySelector('dialog')?.close()
+/** A closed dialog stays in the page until its close event, so it can precede the open one. */
+export const closeDialog = () => /** @type {HTMLDialogElement?} */ (document.querySelector('dialog[open]'))?.close()
 
 /** Opens a dialog. It stays open with the reason if the broker refuses. @param {Step} step */
 export function ask(step) {
