@@ -7,7 +7,7 @@ import sys
 
 from faststream import Context
 from faststream.kafka import KafkaBroker
-from faststream.rabbit import ExchangeType, RabbitBroker, RabbitExchange, RabbitQueue
+from faststream.rabbit import Channel, ExchangeType, RabbitBroker, RabbitExchange, RabbitQueue
 
 EVENTS = ("created", "paid")
 
@@ -22,8 +22,10 @@ class Rabbit:
 
     async def subscribe(self, name, keys, handler):
         # One subscriber with several bindings, because competing subscribers would reorder messages.
+        # So would a larger prefetch: FastStream runs handlers concurrently, and requeues the
+        # deliveries that arrive while the subscriber is starting.
         queue = RabbitQueue(name, routing_key=keys[0])
-        self.broker.subscriber(queue, self.exchange)(handler)
+        self.broker.subscriber(queue, self.exchange, channel=Channel(prefetch_count=1))(handler)
         await self.broker.start()
         for key in keys[1:]:
             await (await self.broker.declare_queue(queue)).bind(self.exchange.name, key)
