@@ -146,14 +146,23 @@ func aWaitingConsumerStaysInRange(m *move) {
 	m.there.empty()
 	m.there.write(5)
 	m.newGroup("abandoned").commit(m.there, 2)
-	m.importWith("").ends(0)
-	starts, err := m.here.ListStartOffsets(m.t.Context(), m.topic)
-	if start, _ := starts.Lookup(m.topic, 0); err != nil || start.Offset != 5 {
-		m.t.Errorf("the earliest offset is %d: %v", start.Offset, err)
+	wantEarliest := func(want int64) {
+		m.t.Helper()
+		starts, err := m.here.ListStartOffsets(m.t.Context(), m.topic)
+		if start, _ := starts.Lookup(m.topic, 0); err != nil || start.Offset != want {
+			m.t.Errorf("the earliest offset is %d, not %d: %v", start.Offset, want, err)
+		}
 	}
-	c := m.here.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{m.topic: {0: kgo.NewOffset().At(0)}}), kgo.ConsumeResetOffset(kgo.NoResetOffset()))
-	if first := m.here.poll(c, 1)[0].Offset; first != 5 {
-		m.t.Errorf("the consumer starts at offset %d", first)
+	m.importWith("").ends(0)
+	wantEarliest(5)
+	m.newGroup("sarama").commit(m.here, 0) // sarama skips to the end from an offset below the earliest
+	for _, flags := range []string{"", "-finish"} {
+		m.importWith(flags).ends(0)
+		wantEarliest(0)
+		c := m.here.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{m.topic: {0: kgo.NewOffset().At(0)}}), kgo.ConsumeResetOffset(kgo.NoResetOffset()))
+		if first := m.here.poll(c, 1)[0].Offset; first != 5 {
+			m.t.Errorf("the consumer starts at offset %d", first)
+		}
 	}
 }
 

@@ -408,7 +408,7 @@ func (c *call) describe(p *produced, base int64) {
 	if p.Batch.LogAppendTime() {
 		p.out.LogAppendTime = p.Batch.MaxTimestamp()
 	}
-	if b, err := c.server.bounds(p.Topic, p.Shard); err == nil {
+	if b, err := c.server.bounds(p.Topic, p.Partition); err == nil {
 		p.out.LogStartOffset = b.start
 	}
 }

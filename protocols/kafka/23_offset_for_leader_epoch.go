@@ -51,7 +51,7 @@ func (c *call) fillEpochEnd(name string, rp *kmsg.OffsetForLeaderEpochRequestTop
 	}
 	var b bounds
 	if err == nil {
-		b, err = c.server.bounds(t, sh)
+		b, err = c.server.bounds(t, rp.Partition)
 	}
 	if err != nil {
 		out.ErrorCode = c.code(err)

@@ -12,7 +12,7 @@ import (
 // A gap in a partition without records moves the partition's start, for example if the source's
 // first records are deleted or aborted. A consumer that waits there would be out of range, and skip
 // to the end. The gap is therefore stored next to the import key, as two uvarints, and stays in
-// range.
+// range until the first record is deleted. The consumer may not fetch before the import ends.
 
 func gapKey(importKey string) string { return importKey + "g" }
 

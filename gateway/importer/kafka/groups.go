@@ -228,10 +228,10 @@ func (k *Kafka) warnOfUnchosen(group string, topics []string) {
 	}
 }
 
-// inRange returns the offset at which a group reads here what it would read at the source. Aborted
-// records and markers are not copied, so a partition that begins with them starts later here.
+// inRange returns the offset at which a group continues here. An offset before the first record is
+// raised to it, or an abandoned group would lower the earliest offset that all clients are told.
 func (p *kafkaPartition) inRange(offset int64) int64 {
-	if starts := p.topic.state.Starts; offset >= p.start && int(p.index) < len(starts) {
+	if starts := p.topic.state.Starts; int(p.index) < len(starts) {
 		offset = max(offset, starts[p.index])
 	}
 	return min(offset, p.next)
