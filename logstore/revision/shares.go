@@ -16,5 +16,6 @@ const FormerSchemaIDs = 12
 // ImportedGaps is the revision from which a key keeps the gap before an import's first record.
 const ImportedGaps = 12
 
-// ImportedOffsets is the revision from which keys note a group's awaited offsets and rewinds.
+// ImportedOffsets is the revision from which a key notes that a group waits for its offsets, and a
+// committed offset in an imported topic notes where its group began and was rewound.
 const ImportedOffsets = 12

@@ -18,6 +18,9 @@ const (
 
 	// Only a member with unreadable topics is written in this version.
 	unreadableMemberVersion = 3
+
+	// Only a committed offset with Began or RewoundFrom is written in this version.
+	importedBookmarkVersion = 2
 )
 
 // head is a group's stored state, except its members. It changes with every change of the group, so
@@ -138,23 +141,32 @@ func decodeMember(key string, b []byte) (*member, error) {
 
 // encode returns the value of a committed offset's key:
 //
-//	version       u8      1
+//	version       u8      1; 2: with began and rewound from
 //	offset        varint
 //	leader epoch  varint  -1: not known
 //	committed     varint  Unix milliseconds
 //	expires       varint  Unix milliseconds; 0: as the broker is configured
+//	began         varint
+//	rewound from  varint
 //	metadata      the rest
 func (b *Bookmark) encode() []byte {
 	v := binary.AppendVarint([]byte{valueVersion}, b.Offset)
 	v = binary.AppendVarint(v, int64(b.LeaderEpoch))
 	v = binary.AppendVarint(v, b.Committed)
 	v = binary.AppendVarint(v, b.Expires)
+	if b.Began > 0 || b.RewoundFrom > 0 {
+		v[0] = importedBookmarkVersion
+		v = binary.AppendVarint(binary.AppendVarint(v, b.Began), b.RewoundFrom)
+	}
 	return append(v, b.Metadata...)
 }
 
 func decodeBookmark(key string, p TopicPartition, v []byte) (Bookmark, error) {
-	r := stored.Read(key, v, valueVersion)
+	r := stored.Read(key, v, importedBookmarkVersion)
 	b := Bookmark{TopicPartition: p, Offset: r.Varint(), LeaderEpoch: int32(r.Varint()), Committed: r.Varint(), Expires: r.Varint()}
+	if r.Version == importedBookmarkVersion {
+		b.Began, b.RewoundFrom = r.Varint(), r.Varint()
+	}
 	b.Metadata = string(r.Rest())
 	return b, r.End()
 }

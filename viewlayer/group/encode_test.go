@@ -20,8 +20,11 @@ func TestValuesComeBack(t *testing.T) {
 		t.Errorf("%+v %v", got, err)
 	}
 	b := Bookmark{TopicPartition: TopicPartition{[16]byte{9}, 4}, Offset: 1 << 60, LeaderEpoch: -1, Metadata: "\x00m", Committed: 5, Expires: 6}
-	if got, err := decodeBookmark("", b.TopicPartition, b.encode()); err != nil || got != b {
-		t.Errorf("%+v %v", got, err)
+	for range 2 {
+		if got, err := decodeBookmark("", b.TopicPartition, b.encode()); err != nil || got != b {
+			t.Errorf("%+v %v", got, err)
+		}
+		b.Began, b.RewoundFrom = 7, 1<<61
 	}
 }
 

@@ -40,18 +40,20 @@ func (c *Coordinator) Import(ctx context.Context, group string, t *topic.Topic, 
 		}
 		added, before := 0, len(txn.Do)
 		for _, b := range some {
-			at, from := committed[b.Partition], c.rewoundFrom(group, t, b.Partition)
-			if 0 <= at && at < b.Offset && b.Offset <= from {
+			b.Topic, b.LeaderEpoch, b.Committed = t.ID, -1, c.opts.Now().UnixMilli() // the leader epochs belong to the other broker
+			at := committed[b.Partition]
+			old, _, _ := c.Fetch(t.Namespace, group, b.TopicPartition) // Committed has decoded it
+			if 0 <= at && at < b.Offset && b.Offset <= old.RewoundFrom {
 				isRewound = true
 				continue
 			}
-			if from > 0 { // the other broker was rewound too, or the group has moved on
-				txn.If, txn.Do = append(txn.If, unchanged[b.Partition]), append(txn.Do, logstore.Remove(rewoundKey(group, t, b.Partition)))
-			}
 			if b.Offset <= at || at >= 0 && hasMembers {
-				continue
+				if old.RewoundFrom == 0 {
+					continue
+				}
+				old.RewoundFrom = 0 // the other broker was rewound too, or the group has moved on
+				b = old
 			}
-			b.Topic, b.LeaderEpoch, b.Committed = t.ID, -1, c.opts.Now().UnixMilli() // the leader epochs belong to the other broker
 			key, value := n.bookmarkKey(b.TopicPartition), b.encode()
 			txn.If, txn.Do = append(txn.If, unchanged[b.Partition]), append(txn.Do, logstore.Put(key, value))
 			if at < 0 {
@@ -60,6 +62,8 @@ func (c *Coordinator) Import(ctx context.Context, group string, t *topic.Topic, 
 		}
 		if left -= len(some); left == 0 && isAwaited {
 			txn.Do = append(txn.Do, logstore.Remove(awaitedKey(group, t)))
+		} else if isAwaited && slices.Max(committed) < 0 {
+			txn.If, txn.Do = append(txn.If, t.Unchanged()), append(txn.Do, logstore.Put(awaitedKey(group, t), []byte{1}))
 		}
 		if len(txn.Do) == before {
 			continue

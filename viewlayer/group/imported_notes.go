@@ -2,9 +2,7 @@ package group
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/polylog-broker/polylog/logstore"
@@ -12,30 +10,17 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// An imported topic has notes on its groups. They are in the log, because any node answers a group,
-// and the next importer may be a new process. After the topic's prefix, their keys are:
-//
-//	awaited/<group>              empty; the group's first offsets have not arrived
-//	rewound/<partition>/<group>  the offset from which the group was set back here, as a uvarint
+// An import keeps its notes on groups in the log, because any node answers a group, and the next
+// importer may be a new process. Until the import ends, a group that waits for its first offsets in
+// a topic has a key. The value is empty, or one byte while only some of the offsets are stored.
+// The other notes are part of the committed offset.
 
-// importNotesMax bounds a topic's notes, because its deletion removes them in one transaction.
-const importNotesMax = logstore.MaxOps / 8
+// awaitedMax bounds a topic's keys, because one transaction removes them.
+const awaitedMax = logstore.MaxOps / 8
 
 var errNotImported = errors.New("its offsets have not been imported yet")
 
-func awaitedKey(group string, t *topic.Topic) string {
-	return t.ImportedGroupsPrefix() + "awaited/" + group
-}
-
-func rewoundKey(group string, t *topic.Topic, partition int32) string {
-	return fmt.Sprintf("%srewound/%d/%s", t.ImportedGroupsPrefix(), partition, group)
-}
-
-// mayNote reports whether a topic has room for so many more notes.
-func (c *Coordinator) mayNote(t *topic.Topic, n int) bool {
-	s := c.opts.Store
-	return s.AllHaveRevision(revision.ImportedOffsets) && s.Count(t.ImportedGroupsPrefix())+n <= importNotesMax
-}
+func awaitedKey(group string, t *topic.Topic) string { return t.AwaitedGroupsPrefix() + group }
 
 // ExpectImport announces that a group has offsets in a topic at another broker. It does not wait
 // for the disk. The error matches logstore.ErrConflict after a race.
@@ -43,10 +28,11 @@ func (c *Coordinator) ExpectImport(ctx context.Context, group string, t *topic.T
 	if err := (groupName{t.Namespace, group}).check(); err != nil {
 		return err
 	}
-	if !t.Importing || c.awaitsImport(group, t) || !c.mayNote(t, 1) {
+	s := c.opts.Store
+	if !t.Importing || c.awaitsImport(group, t) || !s.AllHaveRevision(revision.ImportedOffsets) || s.Count(t.AwaitedGroupsPrefix()) >= awaitedMax {
 		return nil
 	}
-	_, err := c.opts.Store.Commit(ctx, logstore.Txn{
+	_, err := s.Commit(ctx, logstore.Txn{
 		If: []logstore.Condition{t.Unchanged()}, Do: []logstore.Op{logstore.Put(awaitedKey(group, t), nil)}, Wait: logstore.Relaxed,
 	})
 	return err
@@ -57,38 +43,47 @@ func (c *Coordinator) awaitsImport(group string, t *topic.Topic) bool {
 	return awaits
 }
 
-// CheckImported returns an *UnavailableError from ExpectImport until the group has any offset in
-// the topic. A consumer that was told that it has none would start at the end, and skip the records
+// CheckImported returns an *UnavailableError from ExpectImport until the group has offsets in the
+// topic. A consumer that was told that it has none would start at the end, and skip the records
 // copied so far.
 func (c *Coordinator) CheckImported(group string, t *topic.Topic) error {
 	if !t.Importing || !c.awaitsImport(group, t) {
 		return nil
 	}
 	offsets, _, err := c.Committed(group, t)
-	if err == nil && slices.Max(offsets) < 0 {
+	if err != nil {
+		return err
+	}
+	// Import marks the key together with the first offsets, so the key is read after them.
+	if partial, _ := c.opts.Store.Get(awaitedKey(group, t)); slices.Max(offsets) < 0 || len(partial) > 0 && slices.Min(offsets) < 0 {
 		return &UnavailableError{Group: group, Err: errNotImported}
 	}
-	return err
+	return nil
 }
 
-// rewoundFrom returns the offset from which a group was set back in a partition, or 0.
-func (c *Coordinator) rewoundFrom(group string, t *topic.Topic, partition int32) int64 {
-	raw, _ := c.opts.Store.Get(rewoundKey(group, t, partition))
-	offset, _ := binary.Uvarint(raw)
-	return int64(offset)
+// replacing returns the value with which b replaces the committed offset under key, and whether
+// that key exists. It sets Began and RewoundFrom, and looks up the topic only when one is new.
+func (c *Coordinator) replacing(key string, b Bookmark) (value []byte, exists bool) {
+	raw, exists := c.opts.Store.Get(key)
+	old := Bookmark{Offset: -1}
+	if exists {
+		old, _ = decodeBookmark(key, b.TopicPartition, raw) // the commit replaces a corrupt offset
+	}
+	b.Began, b.RewoundFrom = min(old.Began, b.Offset), 0
+	if old.Offset < 0 {
+		b.Began = b.Offset
+	}
+	if from := max(old.Offset, old.RewoundFrom); b.Offset < from {
+		b.RewoundFrom = from
+	}
+	if max(b.Began, b.RewoundFrom) > 0 && max(old.Began, old.RewoundFrom) <= 0 && !c.takesNotes(b.Topic) {
+		b.Began, b.RewoundFrom = 0, 0
+	}
+	return b.encode(), exists
 }
 
-// notingRewinds returns the operations that note which of these offsets set a group back in an
-// imported topic. A note does no harm if the commit then fails.
-func (c *Coordinator) notingRewinds(group string, t *topic.Topic, bookmarks []Bookmark) (ops []logstore.Op) {
-	if !t.Importing && !t.WasImported() {
-		return nil
-	}
-	for _, b := range bookmarks {
-		before, _, _ := c.Fetch(t.Namespace, group, b.TopicPartition) // the commit replaces a corrupt offset
-		if b.Offset < before.Offset && c.rewoundFrom(group, t, b.Partition) < before.Offset && c.mayNote(t, len(ops)+1) {
-			ops = append(ops, logstore.Put(rewoundKey(group, t, b.Partition), binary.AppendUvarint(nil, uint64(before.Offset))))
-		}
-	}
-	return ops
+// takesNotes includes finished topics, because a later import still copies their groups' offsets.
+func (c *Coordinator) takesNotes(id topic.ID) bool {
+	t, err := c.opts.Topics.FindID(id)
+	return err == nil && (t.Importing || t.WasImported()) && c.opts.Store.AllHaveRevision(revision.ImportedOffsets)
 }

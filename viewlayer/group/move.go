@@ -156,8 +156,9 @@ func (c *Coordinator) CommittingWithMetadata(group string, t *topic.Topic, first
 	}
 	for i, offset := range offsets {
 		b := Bookmark{TopicPartition: TopicPartition{t.ID, int32(first + i)}, Offset: offset, LeaderEpoch: -1, Metadata: metadata, Committed: now}
-		txn.Do = append(txn.Do, logstore.Put(n.bookmarkKey(b.TopicPartition), b.encode()))
-		txn.Do = append(txn.Do, c.notingRewinds(group, t, []Bookmark{b})...)
+		key := n.bookmarkKey(b.TopicPartition)
+		value, _ := c.replacing(key, b)
+		txn.Do = append(txn.Do, logstore.Put(key, value))
 	}
 	return txn, err
 }

@@ -33,8 +33,8 @@ func (t *Topic) ImportKey(partition int) string {
 	return string(binary.BigEndian.AppendUint32([]byte(t.sourceKey()), uint32(partition)))
 }
 
-// ImportedGroupsPrefix begins the keys in which package group notes the import of offsets.
-func (t *Topic) ImportedGroupsPrefix() string { return t.sourceKey() + "group/" }
+// AwaitedGroupsPrefix begins the keys of the groups that wait for their imported offsets.
+func (t *Topic) AwaitedGroupsPrefix() string { return t.sourceKey() + "awaited/" }
 
 // ImportSource returns what a topic is or was imported from, or "".
 func (c *Catalog) ImportSource(t *Topic) string {
@@ -85,10 +85,10 @@ func (c *Catalog) BeginImport(ctx context.Context, t *Topic, source string) erro
 	return c.markImporting(ctx, t, true, logstore.Put(t.sourceKey(), []byte(source)))
 }
 
-// EndImport opens a topic to all writers, durably. The error matches logstore.ErrConflict if the
-// topic has changed.
+// EndImport opens a topic to all writers, durably, and ends the wait of its groups. The error
+// matches logstore.ErrConflict if the topic has changed.
 func (c *Catalog) EndImport(ctx context.Context, t *Topic) error {
-	return c.markImporting(ctx, t, false)
+	return c.markImporting(ctx, t, false, c.removingKeys(nil, t.AwaitedGroupsPrefix())...)
 }
 
 // ResumeImport closes a topic whose import has ended to all other writers again, durably. The error
@@ -110,7 +110,11 @@ func (c *Catalog) markImporting(ctx context.Context, t *Topic, importing bool, a
 // forgetImport appends the operations that remove the keys of a topic's import. A queue has no
 // source, and only the key of its first partition.
 func (c *Catalog) forgetImport(ops []logstore.Op, t *Topic) []logstore.Op {
-	c.store.Scan(t.sourceKey(), func(key string, _ []byte) bool {
+	return c.removingKeys(ops, t.sourceKey())
+}
+
+func (c *Catalog) removingKeys(ops []logstore.Op, prefix string) []logstore.Op {
+	c.store.Scan(prefix, func(key string, _ []byte) bool {
 		ops = append(ops, logstore.Remove(key))
 		return true
 	})
