@@ -30,7 +30,7 @@ func playVerdictScenes(t *testing.T, old string) {
 		"deployed": aDeploymentWaitsForTheVerdict, "paired": aSecondTopicHoldsNoGroupUp, "afresh": offsetsGoWithTheirTopic,
 		"missed": missedDeletionsAreNamed, "trimmed": aLossOutlastsTheCommand, "forgotten": aGroupIsNotSetPastAForgottenProducer,
 		"marked": aGroupBehindTheFirstMarkerMayMove, "early": anEarlyConsumerSkipsNothing,
-		"waiting": aWaitingConsumerStaysInRange,
+		"waiting": aWaitingConsumerStaysInRange, "excluded": anExcludedGroupKeepsItsOffsetAtTheSource, "new": aNewGroupFollowsItsRecordsBack,
 	} {
 		t.Run(topic, func(t *testing.T) {
 			t.Parallel()
@@ -164,6 +164,35 @@ func aWaitingConsumerStaysInRange(m *move) {
 			m.t.Errorf("the consumer starts at offset %d", first)
 		}
 	}
+}
+
+func anExcludedGroupKeepsItsOffsetAtTheSource(m *move) {
+	g := m.newGroup("g")
+	m.there.write(10)
+	g.commit(m.there, 4)
+	m.importWith("-except-groups " + g.name).ends(0)
+	g.commit(m.here, 9) // it has started at the end
+	g.commit(m.here, 10)
+	m.follow()
+	m.awaitRow(g.name, "must wait: it began to read topic 'excluded' here")
+	g.awaitOffset(m.there, 4)
+	g.commit(m.here, 4)
+	m.awaitRow(g.name, "may move")
+	g.commit(m.here, 10)
+	g.awaitOffset(m.there, 10)
+}
+
+// The group's first offset must not go to the source before the records that it has read.
+func aNewGroupFollowsItsRecordsBack(m *move) {
+	g := m.newGroup("g")
+	m.finish()
+	m.here.send(m.here.client(kgo.ProducerBatchCompression(kgo.NoCompression())), &kgo.Record{Value: make([]byte, 5000)})
+	m.there.set("max.message.bytes", "1000")
+	g.commit(m.here, 1)
+	m.follow()
+	m.awaitRow(g.name, "must wait")
+	m.there.set("max.message.bytes", "100000")
+	g.awaitOffset(m.there, 1)
 }
 
 func aSecondTopicHoldsNoGroupUp(m *move) {

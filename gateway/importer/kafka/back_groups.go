@@ -227,6 +227,11 @@ func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) 
 				h.settled[p.key()] = max(reached, o.Offset)
 				continue
 			}
+			if found && exact && reached < o.Began {
+				h.blocker = beganHere(name)
+				k.WarnOnce("the offsets of group %q are not copied back: %s", h.Name, h.blocker)
+				continue
+			}
 			if settled, isKnown := h.settled[p.key()]; isKnown && o.Offset <= settled {
 				h.blocker = cmp.Or(h.blocker, "its offsets are higher here than at the source; reset them here too, or let it continue consuming")
 				continue
@@ -245,7 +250,8 @@ func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) 
 			if err != nil || !exact || pair.here < o.Offset {
 				h.isAhead, h.blocker = true, cmp.Or(h.blocker, onTheirWay)
 			}
-			if err == nil && exact && pair.there > at && pair.here > reached {
+			// Once the source had an offset below Began, no later round would advance it.
+			if err == nil && exact && pair.there > at && pair.here > reached && pair.here >= min(goal, o.Began) {
 				offsets.Add(kadm.Offset{Topic: p.topic.name, Partition: p.index, At: pair.there, LeaderEpoch: -1, Metadata: o.Metadata})
 				pairs[p.key()] = pair
 				// An earlier process may have copied the local offset before the group was reset.

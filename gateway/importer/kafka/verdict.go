@@ -31,6 +31,11 @@ func lacksLateRecords(topic string) string {
 	return fmt.Sprintf("it has not read the records that only the source has of topic '%s'; start it there, where it may repeat others", topic)
 }
 
+func beganHere(topic string) string {
+	return fmt.Sprintf("it began to read topic '%s' here without its offsets from the source, and may have skipped records; "+
+		"reset it to the same offsets on both sides", topic)
+}
+
 // noteProgress updates the progress after a round has copied. began is a time before that round
 // read the source's end offsets.
 func (k *Kafka) noteProgress(began time.Time) {

@@ -199,7 +199,7 @@ func (c *call) listBackGroups() (any, error) {
 			}
 			g.IsPending = g.IsPending || int(b.Partition) < len(latest) && latest[b.Partition] != b.Offset
 			in := &g.Topics[len(g.Topics)-1]
-			in.Offsets = append(in.Offsets, importapi.Offset{Partition: b.Partition, Offset: b.Offset, Metadata: b.Metadata})
+			in.Offsets = append(in.Offsets, importapi.Offset{Partition: b.Partition, Offset: b.Offset, Metadata: b.Metadata, Began: b.Began})
 		}
 		if g.OnlyHere = slices.Compact(g.OnlyHere); g.Members > 0 || len(g.Topics)+len(g.OnlyHere) > 0 {
 			groups = append(groups, g)

@@ -109,6 +109,9 @@ type Offset struct {
 	Partition int32  `json:"partition"`
 	Offset    int64  `json:"offset"`
 	Metadata  string `json:"metadata,omitempty"`
+	// Began is set by the node if the group began there without an imported offset. The group may not
+	// have read the records before it.
+	Began int64 `json:"began,omitempty"`
 }
 
 // Refusals is the response to a list of Offsets. It has the reason for each group that was skipped.
