@@ -29,7 +29,7 @@ func playVerdictScenes(t *testing.T, old string) {
 	for topic, play := range map[string]func(*move){
 		"deployed": aDeploymentWaitsForTheVerdict, "paired": aSecondTopicHoldsNoGroupUp, "afresh": offsetsGoWithTheirTopic,
 		"missed": missedDeletionsAreNamed, "trimmed": aLossOutlastsTheCommand, "forgotten": aGroupIsNotSetPastAForgottenProducer,
-		"marked": aGroupBehindTheFirstMarkerMayMove, "early": anEarlyConsumerSkipsNothing,
+		"marked": aGroupBehindTheFirstMarkerMayMove, "hasty": anEarlyConsumerSkipsNothing,
 		"waiting": aWaitingConsumerStaysInRange, "excluded": anExcludedGroupKeepsItsOffsetAtTheSource, "new": aNewGroupFollowsItsRecordsBack,
 	} {
 		t.Run(topic, func(t *testing.T) {
