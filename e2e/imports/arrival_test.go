@@ -54,15 +54,14 @@ func TestAnAckPolicyPassesTheGateAndARollbackWarnsOfIt(t *testing.T) {
 func TestTheStatusNamesWhatAWorkerAtTheSourceEndangers(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)
-	j := newJoinedSides(t, map[string]amqp.Table{"billing": {"x-ack-policy": "retain"}})
-	j.there.work("billing")
+	j := newJoinedSides(t, nil)
 	ch := j.there.channel()
 	_, err := ch.QueueDeclare("single", true, true, false, false, amqp.Table{"x-single-active-consumer": true})
 	must(t, errors.Join(err, ch.QueueBind("single", "single.*", "events", false, nil), ch.Qos(1, 0, false)))
 	jobs, err := ch.Consume("single", "", false, false, false, false, nil)
 	must(t, errors.Join(err, publishNumbered(j.there.channel(), "single", 0, 3)))
 	defer j.join("")()
-	j.statusShows("queue billing: its Kafka and MQTT readers MISS", "queue single must wait: 2 messages are at the source")
+	j.statusShows("queue single must wait: 2 messages are at the source")
 	for range 3 {
 		must(t, client.Next(t, jobs).Ack(false))
 	}

@@ -277,6 +277,16 @@ var kinds = []Kind{
 		Step: "Find it with 'polylog import status'. Restart it, or check its output for an unreachable broker. If the migration is complete, run 'polylog import forget', or -finish if RabbitMQ is still intact.",
 	},
 	{
+		Name: "import-loss", Acceptable: true, Manual: "reference/import-rabbitmq.md#the-migration-gate",
+		Says: "The migration of {name} in vhost {vhost} reports: {detail}.",
+		Step: "Check 'polylog import status', and publish the missing messages again.",
+	},
+	{
+		Name: "reader-refused", Acceptable: true, Manual: "reference/import-rabbitmq.md#readers-of-a-queue",
+		Says: "Kafka and MQTT readers of the queue {name} in vhost {vhost} are refused, because they would miss what its workers consume at RabbitMQ.",
+		Step: "Move those workers to Polylog, or read a bound topic. If they are retired, run the importer with -here.",
+	},
+	{
 		Name: "lost", Acceptable: true, Manual: "develop/undelivered.md#limits",
 		Says: "The broker has lost {undelivered messages}, because it could not store them.",
 		Step: "Free disk space, raise undelivered.bytes, or finish the upgrade. See the broker's log for details.",

@@ -4,10 +4,12 @@ import (
 	"github.com/polylog-broker/polylog/gateway/migration/importapi"
 	"github.com/polylog-broker/polylog/gateway/migration/importstate"
 	"github.com/polylog-broker/polylog/gateway/problem"
+	"github.com/polylog-broker/polylog/internal/printable"
 )
 
-// findStoppedImports reports the migrations whose importer has not sent a status for a while.
-func (g *Gateway) findStoppedImports(l *problemList) {
+// findImportProblems reports the migrations whose importer has not sent a status for a while, or
+// has recently noticed a loss.
+func (g *Gateway) findImportProblems(l *problemList) {
 	if !g.opened.Load() {
 		return
 	}
@@ -16,6 +18,11 @@ func (g *Gateway) findStoppedImports(l *problemList) {
 		if key := [2]string{stamp.Vhost, stamp.Kind}; stamp.IsLate() && !reported[key] {
 			reported[key] = true
 			l.reportStopped(stamp)
+		}
+		if stamp.Kind == importapi.KindRabbitMQ {
+			g.views.imports.EachLoss(stamp.Vhost, g.now().Add(-incidentLife), func(name, what string) {
+				l.report("import-loss", problem.Facts{Vhost: stamp.Vhost, Name: name, Detail: printable.Line(what)})
+			})
 		}
 	}
 }

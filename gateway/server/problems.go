@@ -83,7 +83,7 @@ func (g *Gateway) persistingProblems() []stats.Problem {
 	g.findLoops(l)
 	g.findOverdueErasure(l)
 	l.node = ""
-	g.findStoppedImports(l)
+	g.findImportProblems(l)
 	g.findStuckLinks(l)
 	if g.node != nil {
 		findMixedReleases(l, g.node.Members())

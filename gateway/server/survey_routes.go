@@ -66,6 +66,9 @@ func (g *Gateway) savePublishes(ctx context.Context) (time.Duration, error) {
 // isResolved reports whether an operator has removed the cause of an incident about a topic's
 // route. The incident's text would otherwise be wrong until it expires.
 func (v *views) isResolved(kind topic.IncidentKind, vhost, name string) bool {
+	if kind == topic.IncidentReaderRefused {
+		return !v.imports.IsBypassed(vhost, name)
+	}
 	if !slices.Contains([]topic.IncidentKind{
 		topic.IncidentHalfConnected, topic.IncidentMisrouted, topic.IncidentContentType, topic.IncidentWrongVhost,
 	}, kind) {

@@ -45,6 +45,7 @@ type views struct {
 	quotas       *quota.Table
 	epochs       *epoch.Epochs
 	schemas      *schema.Registry
+	imports      *importstate.Findings
 	wake         chan struct{} // signalled when a group timer is due earlier than last reported
 	cluster      string        // the cluster id, which stays the same for the lifetime of the data
 }
@@ -55,7 +56,7 @@ const undeliveredDiskParts = 20
 // openViews opens the views. They are pure, so they get their clock, randomness and goroutines
 // here.
 func (g *Gateway) openViews(ctx context.Context) (err error) {
-	v := &views{wake: make(chan struct{}, 1)}
+	v := &views{wake: make(chan struct{}, 1), imports: &importstate.Findings{Store: g.store}}
 	g.views = v
 	if v.cluster, err = clusterID(ctx, g.store, g.firstStartOps()...); err != nil {
 		return err
@@ -71,6 +72,7 @@ func (g *Gateway) openViews(ctx context.Context) (err error) {
 		catalog.OnEnd = g.opts.Ends.Ended
 	}
 	catalog.HasWayBack = func(vhost, source string) bool { return importstate.HasWayBack(g.store, vhost, source) }
+	catalog.IsBypassed = v.imports.IsBypassed
 	v.topics = topic.Open(catalog)
 	g.openSchemas()
 	if err := g.skipLostSchemaIDs(ctx); err != nil {

@@ -72,6 +72,7 @@ var errorCodes = []errorCode{
 	onType[*topic.FixedPartitionsError](codePolicyViolation),
 	onType[*topic.ConfigError](codeInvalidConfig),
 	onType[*topic.ImportError](codePolicyViolation),
+	onType[*topic.BypassedError](codeTopicAuthorizationFailed), // clients silently retry most others
 	onType[*topic.NameError](codeInvalidTopicException),
 
 	onType[*message.TooLargeError](codeMessageTooLarge),

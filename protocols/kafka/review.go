@@ -7,8 +7,10 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/polylog-broker/polylog/internal/errtype"
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/group"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // Each request is authorized when it arrives. This file ends the things that outlast a request when
@@ -76,7 +78,7 @@ func (c *connection) reviewMember(m membership) bool {
 	}
 	groups := c.server.opts.Groups
 	names := groups.SubscribedBy(c.namespace, m.group, m.memberID)
-	unreadable, err := c.allowSubscription(names)
+	unreadable, err := c.allowSubscription(names, "")
 	if err != nil {
 		// The member is about to be removed, and its group must not stay a reader of topics that it may
 		// not read. If this fails, the group stays one until it expires.
@@ -88,9 +90,16 @@ func (c *connection) reviewMember(m membership) bool {
 // allowSubscription returns those of a member's topics that the client may not read. They do not
 // block the member's other topics, because a client may have found them by a pattern. A member that
 // could read nothing is refused.
-func (c *connection) allowSubscription(names []string) (unreadable []string, denied error) {
+//
+// joining names the consumer group that the member joins, which a queue may refuse during a
+// migration. It is "" for a review, and for a share group, which sharedTopic admits.
+func (c *connection) allowSubscription(names []string, joining string) (unreadable []string, denied error) {
 	for _, name := range names {
-		if err := c.allowReading(name); err != nil {
+		t, err := c.find(access.Read, name)
+		if err == nil && joining != "" {
+			err = c.server.opts.Topics.AdmitConsumer(t, joining)
+		}
+		if isDenied(err) || errtype.Is[*topic.BypassedError](err) {
 			unreadable, denied = append(unreadable, name), err
 		}
 	}
@@ -98,14 +107,6 @@ func (c *connection) allowSubscription(names []string) (unreadable []string, den
 		return unreadable, nil
 	}
 	return nil, denied
-}
-
-// allowReading checks the permission on a topic that need not exist.
-func (c *connection) allowReading(name string) error {
-	if _, err := c.find(access.Read, name); isDenied(err) {
-		return err
-	}
-	return nil
 }
 
 func (c *connection) noteMember(groupName, memberID string) {

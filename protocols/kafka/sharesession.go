@@ -238,5 +238,8 @@ func (c *connection) sharedTopic(group string, id topic.ID) (*topic.Topic, error
 	if err == nil && queue.Competes(t, group) {
 		return c.admit(access.Consume, t)
 	}
+	if err == nil {
+		err = c.server.opts.Topics.AdmitReader(t)
+	}
 	return t, err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/polylog-broker/polylog/viewlayer/access"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
 	"github.com/polylog-broker/polylog/viewlayer/session"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 	"github.com/polylog-broker/polylog/viewlayer/vhostquota"
 )
 
@@ -72,7 +73,7 @@ func explain(err error) (wire.Code, string) {
 	}
 	switch {
 	case errtype.Is[*access.RefusedError](err), errtype.Is[*access.VhostRefusedError](err),
-		errtype.Is[*access.NotFoundError](err):
+		errtype.Is[*access.NotFoundError](err), errtype.Is[*topic.BypassedError](err):
 		return wire.NotAuthorized, err.Error()
 	case errtype.Is[*publish.SchemaError](err):
 		return wire.PayloadFormatInvalid, err.Error()

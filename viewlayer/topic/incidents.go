@@ -18,6 +18,7 @@ const (
 	IncidentOvertaken      IncidentKind = "overtaken"
 	IncidentReadTooLate    IncidentKind = "read-too-late"
 	IncidentReaderExpired  IncidentKind = "reader-expired"
+	IncidentReaderRefused  IncidentKind = "reader-refused"
 	IncidentShortWindow    IncidentKind = "short-replay-window"
 	IncidentRetentionHeld  IncidentKind = "retention-held"
 	IncidentLostOffset     IncidentKind = "lost-offset"

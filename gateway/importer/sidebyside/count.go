@@ -43,6 +43,9 @@ type queue struct {
 	lost    []importapi.Loss
 	active  time.Time // when the queue was first seen, last had consumers, or was last used here
 
+	declared   time.Time // when this importer last declared a copy of the queue
+	isBypassed bool      // see readers.go
+
 	// These fields describe the queue on a source with several nodes.
 	isSilent       bool // the queue's last count timed out
 	isDegraded     bool // the queue is a quorum queue, and one of its nodes is down
@@ -77,6 +80,7 @@ type traits struct {
 	hasTTL, dropsReturned, spillsRefused   bool
 	isDelay                                bool // the queue has a TTL and a dead-letter exchange, like a retry queue
 	retains                                bool // acknowledged records stay for Kafka consumers
+	isRead                                 bool // the queue has Kafka or MQTT readers
 	isCutOver                              bool // a Kafka group reads topics instead of the queue
 	// isUnread means that expires, hasTTL, dropsReturned and spillsRefused are not known yet.
 	isUnread bool
@@ -241,7 +245,7 @@ func traitsOf(q *importapi.Queue) traits {
 	return traits{
 		isQuorum: q.Type == "quorum", isAutoDelete: q.AutoDelete, isSingleActive: hasSingleActiveConsumer(q),
 		expires: time.Duration(q.ExpiresMillis) * time.Millisecond, hasTTL: q.HasTTL, dropsReturned: q.DropsReturned,
-		spillsRefused: q.SpillsRefused, isDelay: q.HasTTL && q.DeadLetters, retains: q.Retains, isCutOver: q.IsCutOver,
+		spillsRefused: q.SpillsRefused, isDelay: q.HasTTL && q.DeadLetters, retains: q.Retains, isRead: q.IsRead, isCutOver: q.IsCutOver,
 	}
 }
 
@@ -273,7 +277,7 @@ func (s *session) noteCreated(c change, v *view, hasExpired bool) {
 	if hasExpired && !c.queue.AutoDelete { // that copy was deleted when the previous importer stopped holding it
 		s.noteExpiry(q, c.on)
 	}
-	q.counts[c.on], q.isOnBoth = count{exists: true}, true
+	q.counts[c.on], q.isOnBoth, q.declared = count{exists: true}, true, time.Now()
 	if c.on == here {
 		expires := q.expires // keep the value, because the source may go down before the next poll reports it
 		q.traits = traitsOf(c.queue)

@@ -89,8 +89,9 @@ func (v *vhost) publishBlockers(rows []importapi.Row) (forward, backward map[End
 		if !r.IsClear() && !slices.Contains(v.onlyHere, r.Name) {
 			block(forward, r.Kind, r.Name, r.Reason)
 		}
-		// A bound topic keeps getting the messages of a publisher that rolls back.
-		if back := r.ForRollback(); !back.IsClear() && (back.Reason != lacksTopic || slices.Contains(v.onlyHere, r.Name)) {
+		// A bound topic keeps getting the messages of a publisher that rolls back, and so do the readers
+		// of a queue without workers at the source.
+		if back := r.ForRollback(); !back.IsClear() && back.Reason != hasReaders && (back.Reason != lacksTopic || slices.Contains(v.onlyHere, r.Name)) {
 			block(backward, r.Kind, r.Name, back.Reason)
 		}
 	}

@@ -19,14 +19,13 @@ import (
 // relayState is the part of a queue that only a relay uses.
 type relayState struct {
 	topic       string
-	wasListed   bool      // the source had the relay at the last scan
-	declared    time.Time // when this importer last declared the relay
-	isRetired   bool      // the topic no longer needs the relay, which is drained and then deleted
-	isImporting bool      // see importapi.BoundTopic
-	missing     string    // why the relay lacks one of the topic's bindings
+	wasListed   bool   // the source had the relay at the last scan
+	isRetired   bool   // the topic no longer needs the relay, which is drained and then deleted
+	isImporting bool   // see importapi.BoundTopic
+	missing     string // why the relay lacks one of the topic's bindings
 }
 
-var relayLoss = []importapi.Loss{{What: "its relay queue at the source expired, was deleted or lost a binding, so it may have LOST messages"}}
+const relayLoss = "its relay queue at the source expired, was deleted or lost a binding, so it may have LOST messages"
 
 func (q *queue) isRelay() bool { return q.topic != "" }
 
@@ -67,7 +66,7 @@ func (s *session) trackRelays(views [2]*view) {
 			continue
 		}
 		if q.wasListed && !q.isRetired {
-			q.lost = relayLoss
+			q.noteLoss(relayLoss)
 		}
 		q.counts[there], q.wasListed = count{}, false
 		if q.isRetired && q.pump == nil {

@@ -41,7 +41,7 @@ func (s *session) noteLostBindings(created []change, source *view) {
 	lost := s.planner.agreed.lostAmong(created, source)
 	s.mu.Lock()
 	for _, c := range lost {
-		s.relays[c.binding.Destination].lost = relayLoss
+		s.relays[c.binding.Destination].noteLoss(relayLoss)
 	}
 	s.mu.Unlock()
 	s.warnOfLostBindings(lost)

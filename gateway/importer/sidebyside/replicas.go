@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/migration/importapi"
@@ -34,7 +33,7 @@ const (
 	seeReplicas  = `see "Migrate from a cluster" in from-rabbitmq.md`
 )
 
-var outageLoss = importapi.Loss{What: "the node of its unreplicated relay queue at the source was down, so it may have LOST messages"}
+const outageLoss = "the node of its unreplicated relay queue at the source was down, so it may have LOST messages"
 
 // ownQueue returns the declaration of a relay or a proxy queue at the source. Its dead-letter
 // exchange is the marker exchange, which has no bindings, so that no policy can send the queue's
@@ -104,8 +103,8 @@ func (s *session) checkReplicas(source *view) {
 			q.isUnreplicated = source.queues[name] != nil && !q.isQuorum && len(source.placements[name].Mirrors) == 0
 			switch {
 			case !q.isUnreplicated, q.isRetired:
-			case source.outage(name) != "" && !slices.Contains(q.lost, outageLoss):
-				q.lost = append(slices.Clone(q.lost), outageLoss) // clone the list, because a report may still refer to it
+			case source.outage(name) != "" && q.indexOfLoss(outageLoss) < 0:
+				q.noteLoss(outageLoss)
 				lines = append(lines, fmt.Sprintf("the node of the importer's %s is down, so its messages may be LOST; start that node", s.queueObject(name)))
 			case time.Since(s.warnedOfReplicas) > 60*warnEvery:
 				s.warnedOfReplicas = time.Now()

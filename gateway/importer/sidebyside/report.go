@@ -65,7 +65,7 @@ func (s *session) report(sourceID string) {
 		r := importapi.Report{Kind: importapi.KindRabbitMQ, Source: s.Source, SourceID: sourceID, LookMillis: s.idleLook.Round(lookEvery).Milliseconds()}
 		r.HasInventory, r.Omitted = true, slices.Concat(s.omitted, s.compared.Omitted)
 		s.mu.Unlock()
-		if !isCurrent || sent.IsZero() && s.recallLosses(s.ctx) != nil {
+		if !isCurrent || sent.IsZero() && s.recall(s.ctx) != nil {
 			continue
 		}
 		r.Rows, r.Clients = s.rows(), clients
@@ -166,7 +166,7 @@ func (v *vhost) rows() (rows []importapi.Row) {
 		object := importapi.Object("queue", name, v.name)
 		row := q.row("queue", name)
 		row.ConsumersHere, row.ConsumersThere, row.Flow = q.counts[here].consumers, q.counts[there].consumers, q.flow.to()
-		row.Trouble = cmp.Or(q.trouble, conflicts[object], q.bypass())
+		row.Trouble = cmp.Or(q.trouble, conflicts[object])
 		if q.flow.isOn {
 			row.Waiting = q.counts[q.flow.from].ready
 		}
@@ -180,8 +180,11 @@ func (v *vhost) rows() (rows []importapi.Row) {
 			row.PublishedMillis = at.UnixMilli()
 		}
 		row.Lost = q.lost
-		rows = append(rows, row)
 		delete(conflicts, object)
+		if conflict := q.judgeReaders(&row); conflict != "" {
+			conflicts[object] = conflict
+		}
+		rows = append(rows, row)
 	}
 	rows = slices.Concat(rows, v.streamRows(), v.relayRows(), v.departedRows(), v.shovelRows())
 	v.blockMigrations(rows)
@@ -213,7 +216,7 @@ func (v *vhost) rows() (rows []importapi.Row) {
 	rank := func(r importapi.Row) int {
 		// This order ensures that no waiting row is truncated in favour of a clear one.
 		return slices.Index([]bool{len(rows) > importapi.RowsMax && !r.IsClear(), r.Trouble != "",
-			r.Waiting+r.CrossedHere+r.CrossedThere > 0, r.ConsumersHere+r.ConsumersThere > 0, true}, true)
+			r.Waiting+r.CrossedHere+r.CrossedThere > 0, r.ConsumersHere+r.ConsumersThere > 0 || r.IsBypassed, true}, true)
 	}
 	slices.SortFunc(rows, func(a, b importapi.Row) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Name, b.Name)) })
 	return rows

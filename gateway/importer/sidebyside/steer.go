@@ -90,6 +90,9 @@ func (s *session) steer(counted []*queue) {
 		if q.flow = s.chooseFlow(q); q.flow != was && s.views[here] != nil && !q.isAutoDelete && q.expires == 0 && !q.isRelay() {
 			lines = append(lines, s.describeFlow(q))
 		}
+		if !q.isRelay() {
+			q.noteWorkers()
+		}
 		if q.flow != was {
 			q.trouble, q.retryAt = "", time.Time{}
 		}

@@ -154,15 +154,6 @@ func (v *vhost) judgePinned(q *queue, row *importapi.Row) {
 	}
 }
 
-// bypass says why a queue's other readers miss messages, or returns "". A message that is published
-// and consumed at the source never reaches the log.
-func (q *queue) bypass() string {
-	if !q.retains || q.counts[there].consumers == 0 {
-		return ""
-	}
-	return "its Kafka and MQTT readers MISS what is published and consumed at the source; move its workers first, or read a bound topic"
-}
-
 // warnOfRepeats warns that a backlog that returns after a rollback is appended to the log again.
 func (q *queue) warnOfRepeats(row *importapi.Row) {
 	if row.IsClear() && q.retains && q.counts[here].ready+q.counts[here].consumers > 0 {
@@ -399,14 +390,31 @@ func (v *vhost) streamRows() (rows []importapi.Row) {
 
 // noteExpiry records that an expired copy of a queue that is still in use was redeclared.
 func (s *session) noteExpiry(q *queue, on where) {
-	loss := importapi.Loss{What: fmt.Sprintf("its copy %v has expired, and any messages in it or for it are LOST", on)}
-	if q.seenEmpty[on].Before(s.began) && !slices.Contains(q.lost, loss) {
-		q.lost = append(slices.Clone(q.lost), loss) // clone the list, because a report may still refer to it
+	if q.seenEmpty[on].Before(s.began) {
+		q.noteLoss(fmt.Sprintf("its copy %v has expired, and any messages in it or for it are LOST", on))
 	}
 }
 
-// recallLosses takes over the losses from the previous importer's report.
-func (s *session) recallLosses(ctx context.Context) error {
+// noteLoss records a loss, or renews its time. The time is rounded, so that a continuing loss does
+// not change every report.
+func (q *queue) noteLoss(what string) {
+	q.lost = slices.Clone(q.lost) // a report may still refer to the list
+	i := q.indexOfLoss(what)
+	if i < 0 {
+		i, q.lost = len(q.lost), append(q.lost, importapi.Loss{What: what})
+	}
+	q.lost[i].Millis = time.Now().Truncate(time.Minute).UnixMilli()
+}
+
+func (q *queue) indexOfLoss(what string) int {
+	return slices.IndexFunc(q.lost, func(l importapi.Loss) bool { return l.What == what })
+}
+
+const autoDeleteLoss = "its copy on one broker was deleted while no importer ran, so its consumers may have MISSED messages"
+
+// recall takes over the losses and the workers at the source from the previous importer's report,
+// and notes the losses since that report.
+func (s *session) recall(ctx context.Context) error {
 	var reports []importapi.Report
 	if err := s.sides[here].get(ctx, "/api/polylog/moves", &reports); err != nil && !isRefusal(err) {
 		return err
@@ -414,18 +422,36 @@ func (s *session) recallLosses(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, r := range reports {
-		for _, row := range r.Rows {
-			q := s.queues[row.Name]
-			if row.Kind == "topic" {
-				q = s.relays[relayPrefix+row.Name]
-				if q != nil && row.Flow != "" && q.declared.After(s.began) { // the queue vanished between sessions
-					row.Lost = relayLoss
-				}
-			}
-			if q != nil && r.Vhost == s.name && r.Kind == importapi.KindRabbitMQ && len(row.Lost) > len(q.lost) {
-				q.lost = row.Lost
+		if r.Vhost == s.name && r.Kind == importapi.KindRabbitMQ {
+			for _, row := range r.Rows {
+				s.recallRow(row)
 			}
 		}
 	}
 	return nil
+}
+
+func (s *session) recallRow(row importapi.Row) {
+	q := s.queues[row.Name]
+	if row.Kind == "topic" {
+		q = s.relays[relayPrefix+row.Name]
+	}
+	if q == nil {
+		return
+	}
+	for _, loss := range row.Lost {
+		if q.indexOfLoss(loss.What) < 0 {
+			q.lost = append(slices.Clip(q.lost), loss)
+		}
+	}
+	if row.IsBypassed && q.flow != (flow{true, there}) {
+		q.isBypassed = true
+	}
+	switch {
+	case !q.declared.After(s.began): // otherwise the queue vanished between sessions
+	case q.isRelay() && row.Flow != "":
+		q.noteLoss(relayLoss)
+	case q.isAutoDelete && row.ConsumersHere+row.ConsumersThere > 0 && q.hasConsumers():
+		q.noteLoss(autoDeleteLoss)
+	}
 }

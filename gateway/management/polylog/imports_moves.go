@@ -222,7 +222,12 @@ func (c *call) queuesForImport() ([]importapi.Queue, error) {
 	if err != nil {
 		return nil, err
 	}
-	members, err := c.takingMembers(topics)
+	groups, err := c.Groups.Summaries(c.Vhost)
+	if err != nil {
+		return nil, err
+	}
+	members := takingMembers(topics, groups)
+	isRead, err := c.queuesWithReaders(topics, groups)
 	if err != nil {
 		return nil, err
 	}
@@ -245,7 +250,7 @@ func (c *call) queuesForImport() ([]importapi.Queue, error) {
 			HasTTL: len(queue.AppliedTo(t).Rank("message-ttl", policy.Classic, ttl)) > 0, DropsReturned: d.DeliveryLimit == 0,
 			DeadLetters:   len(queue.AppliedTo(t).Rank("dead-letter-exchange", policy.Classic, deadLetters)) > 0,
 			ExpiresMillis: expires.Milliseconds(), UseStamp: stamp, SpillsRefused: d.Type == "classic" && spillsRefused(t, d.Arguments),
-			Captures: t.Captures(), Retains: t.IsQueue() && t.AckPolicy != topic.Delete, IsCutOver: len(eventTopics) > 0,
+			Captures: t.Captures(), Retains: t.IsQueue() && t.AckPolicy != topic.Delete, IsRead: isRead[t.ID], IsCutOver: len(eventTopics) > 0,
 		})
 	}
 	return all, nil
@@ -253,8 +258,7 @@ func (c *call) queuesForImport() ([]importapi.Queue, error) {
 
 // takingMembers counts the members of the groups that consume a queue's messages: the group that
 // the queue was moved to, and share groups. Other groups only read copies.
-func (c *call) takingMembers(topics []*topic.Topic) (map[topic.ID]int64, error) {
-	groups, err := c.Groups.Summaries(c.Vhost)
+func takingMembers(topics []*topic.Topic, groups []group.Summary) map[topic.ID]int64 {
 	members, sizes := map[topic.ID]int64{}, map[string]int64{}
 	for _, g := range groups {
 		sizes[g.Name] = int64(len(g.Members))
@@ -269,5 +273,30 @@ func (c *call) takingMembers(topics []*topic.Topic) (map[topic.ID]int64, error) 
 			members[t.ID] += sizes[t.MovedTo]
 		}
 	}
-	return members, err
+	return members
+}
+
+// queuesWithReaders finds the queues that keep records for Kafka or MQTT clients other than their
+// workers. Of the consumers without a group, it knows only this node's.
+func (c *call) queuesWithReaders(topics []*topic.Topic, groups []group.Summary) (map[topic.ID]bool, error) {
+	keeping := slices.DeleteFunc(slices.Clone(topics), func(t *topic.Topic) bool { return !t.IsQueue() || t.AckPolicy == topic.Delete })
+	isRead, shares := map[topic.ID]bool{}, map[topic.ID][]string{}
+	for _, g := range groups {
+		for _, b := range g.Offsets {
+			if g.Type == group.Share {
+				shares[b.Topic] = append(shares[b.Topic], g.Name)
+			}
+		}
+	}
+	for _, t := range keeping {
+		isSubscribed, err := c.Sessions.ReadsQueue(t)
+		if err != nil {
+			return nil, err
+		}
+		isRead[t.ID] = isSubscribed || len(c.Groups.Groupless(t)) > 0 ||
+			slices.ContainsFunc(shares[t.ID], func(name string) bool { return !queue.Competes(t, name) })
+	}
+	return isRead, c.Groups.Readers(keeping, func(t *topic.Topic, _ int, _ int64, by topic.Reader) {
+		isRead[t.ID] = isRead[t.ID] || by.Name != t.MovedTo && !t.HasRetired(by)
+	})
 }

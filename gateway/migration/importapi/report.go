@@ -125,6 +125,9 @@ type Row struct {
 	RollbackReason  string `json:"rollback_reason,omitempty"`
 	// PublishedMillis is the Unix time at which a new message was last noticed at the source.
 	PublishedMillis int64 `json:"source_published_ms,omitempty"`
+	// IsBypassed means that a queue's workers are at the source, or were last seen there. The node
+	// then refuses the queue's Kafka and MQTT readers.
+	IsBypassed bool `json:"bypassed,omitempty"`
 	// Subscribed lists a group's subscriptions that no committed offset shows. Kafka forgets them
 	// when the members stop, so a restarted importer reads them from here.
 	Subscribed []string `json:"subscribed,omitempty"`
@@ -158,6 +161,9 @@ type Loss struct {
 	What string `json:"what"`
 	// KeepsKeys means that keys that were deleted at the source may still exist here.
 	KeepsKeys bool `json:"keeps_keys,omitempty"`
+	// Millis is the Unix time at which the loss was last noticed. If it is recent, the node reports a
+	// problem.
+	Millis int64 `json:"at_ms,omitempty"`
 }
 
 // IsClear reports whether the row may move or has moved.

@@ -61,6 +61,8 @@ type Queue struct {
 	Captures bool `json:"captures,omitempty"`
 	// Retains means that the queue's ack policy keeps acknowledged records.
 	Retains bool `json:"retains,omitempty"`
+	// IsRead means that the queue has Kafka or MQTT readers besides its workers.
+	IsRead bool `json:"read,omitempty"`
 	// IsCutOver says that a Kafka group reads topics instead of this queue.
 	IsCutOver bool `json:"cut_over,omitempty"`
 }

@@ -1,0 +1,183 @@
+package imports_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/eclipse/paho.golang/paho"
+	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/polylog-broker/polylog/e2e/internal/client"
+)
+
+// startWorker consumes a queue until stop is called.
+func (s rabbitSide) startWorker(queue string) (jobs <-chan amqp.Delivery, stop func()) {
+	ch := s.channel()
+	jobs, err := ch.Consume(queue, "", true, false, false, false, nil)
+	must(s.t, err)
+	return jobs, func() { must(s.t, ch.Close()) }
+}
+
+// readBilling returns the error of a new Kafka consumer's first poll.
+func (j joinedSides) readBilling(opts ...kgo.Opt) error {
+	c := client.Kafka(j.t, j.b, append(opts, kgo.ConsumeTopics("billing"))...)
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(j.t.Context(), longPatience)
+	defer cancel()
+	return c.PollFetches(ctx).Err()
+}
+
+func (j joinedSides) wantRefused(opts ...kgo.Opt) {
+	j.t.Helper()
+	if err := j.readBilling(opts...); !errors.Is(err, kerr.TopicAuthorizationFailed) {
+		j.t.Fatalf("a Kafka consumer of the queue got %v", err)
+	}
+}
+
+// connectDevice opens or resumes a persistent MQTT session.
+func (j joinedSides) connectDevice() *client.Paho {
+	return client.ConnectPaho(j.t, j.b, &paho.Connect{
+		ClientID: "device", Username: "shop:mover", UsernameFlag: true, Password: []byte(sourcePassword), PasswordFlag: true,
+		Properties: &paho.ConnectProperties{SessionExpiryInterval: new(uint32(86400))},
+	})
+}
+
+func wantSuback(t *testing.T, c *client.Paho, filter string, want byte) {
+	t.Helper()
+	ack, err := c.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: filter, QoS: 1}}})
+	if ack == nil || ack.Reasons[0] != want {
+		t.Fatalf("the subscription to %s got %v: %v", filter, ack, err)
+	}
+}
+
+const granted, notAuthorized = 1, 0x87
+
+func TestAQueueRefusesReadersUntilItsWorkersHaveMoved(t *testing.T) {
+	j := withBoundTopic(t, nil, "")
+	jobs, stopWorker := j.there.startWorker("billing")
+	stop := j.join("")
+	j.mayMove("-queue billing -topic paid -wait 1m", 0)
+	must(t, publishNumbered(j.there.channel(), "billing", 0, 1))
+	client.Next(t, jobs)
+	j.wantRefused()
+	j.wantRefused(kgo.ConsumerGroup("audit"))
+	j.wantRefused(kgo.ConsumerGroup("modern"), kgo.ServerSideBalancer())
+	j.wantRefused(kgo.ShareGroup("copies"))
+	device := j.connectDevice()
+	for _, filter := range []string{"billing", "billing/+", "$share/g/billing", "#"} {
+		wantSuback(t, device, filter, notAuthorized)
+	}
+	wantSuback(t, device, "+/status", granted)
+	j.wantRecords("paid", 1)
+	j.awaitProblems("reader-refused", 1)
+
+	// A refused reader has lost nothing, and a worker that has stopped may return.
+	stopWorker()
+	j.mayMove("-queue billing -to source -wait 1m", 0)
+	j.awaitProblems("import-loss", 0)
+	stop()
+	j.wantRefused()
+	defer j.join("")()
+	j.mayMove("-queue billing -wait 1m", 0)
+	j.wantRefused()
+
+	jobs = j.here.work("billing")
+	j.statusShows("queue billing has moved")
+	wantSuback(t, device, "billing", granted)
+	must(t, publishNumbered(j.there.channel(), "billing", 1, 2))
+	client.Next(t, jobs)
+	device.ExpectTopic("billing")
+	must(t, j.readBilling(kgo.ConsumerGroup("audit")))
+	j.awaitProblems("reader-refused", 0)
+	j.mayMove("-queue billing -to source", 1, "readers would miss")
+}
+
+func TestAWorkerThatRollsBackPastAReaderIsALoss(t *testing.T) {
+	j := withBoundTopic(t, nil, "")
+	stop := j.join("")
+	j.here.work("billing")
+	j.mayMove("-queue billing -to source -wait 1m", 0)
+	admin, offsets := kadm.NewClient(client.Kafka(t, j.b)), kadm.Offsets{}
+	offsets.AddOffset("billing", 0, 0, -1)
+	must(t, admin.CommitAllOffsets(t.Context(), "audit", offsets))
+	j.mayMove("-queue billing -to source", 1, "readers would miss")
+	j.mayMove("-vhost shop -exchange events -to source", 0)
+	j.mayMove("-wait 1m", 0)
+	j.awaitProblems("import-loss", 0)
+
+	_, stopWorker := j.there.startWorker("billing")
+	j.statusShows("readers may have MISSED messages")
+	j.awaitProblems("import-loss", 1)
+	j.wantRefused(kgo.ConsumerGroup("audit"))
+	j.mayMove("", 1, "move the workers to Polylog")
+	j.mayMove("-queue billing -to source", 1, "move the workers to Polylog")
+	j.mayMove("-vhost shop -exchange events -to source", 1, "move the workers to Polylog")
+	j.mayMove("-queue billing", 0) // that is the remedy
+
+	stopWorker()
+	stop()
+	defer j.join("")()
+	j.mayMove("-wait 1m", 0)
+	j.statusShows("readers may have MISSED messages")
+	j.awaitProblems("import-loss", 1)
+	_, err := admin.DeleteGroup(t.Context(), "audit")
+	must(t, err)
+	j.mayMove("-queue billing -to source -wait 1m", 0)
+}
+
+func TestAWorkerThatPollsTheSourceEndangersReadersToo(t *testing.T) {
+	j := withBoundTopic(t, nil, "")
+	defer j.join("")()
+	j.mayMove("-queue billing -wait 1m", 0)
+	wantSuback(t, j.connectDevice(), "billing", granted)
+	worker := j.there.channel()
+	awaitLong(t, "the refusal", func() error {
+		client.ExpectEmpty(t, worker, "billing")
+		run := startImport(t, j.b, "status")
+		<-run.status
+		time.Sleep(time.Second) // simulated
+		return run.says("readers may have MISSED messages")
+	})
+	j.wantRefused()
+	j.awaitProblems("import-loss", 1)
+}
+
+func TestKafkaWorkersShareAQueueWithWorkersAtTheSource(t *testing.T) {
+	for name, consumer := range map[string]kgo.Opt{"share": kgo.ShareGroup("billing"), "moved": kgo.ConsumerGroup("workers")} {
+		t.Run(name, func(t *testing.T) {
+			j := withBoundTopic(t, nil, "")
+			j.there.work("billing")
+			j.join("")() // without an importer, the message stays at Polylog
+			if name == "moved" {
+				j.inShop("move billing -to-group workers", 0)
+			}
+			stop := j.join("")
+			j.mayMove("-queue billing -wait 1m", 0)
+			stop()
+			j.wantRefused(kgo.ConsumerGroup("audit"))
+			must(t, publishNumbered(j.here.channel(), "billing", 0, 1))
+			must(t, j.readBilling(consumer))
+			defer j.join("")()
+			j.mayMove("-queue billing -to source -wait 1m", 0)
+			j.awaitProblems("import-loss", 0)
+		})
+	}
+}
+
+func TestTheRefusalOfReadersEndsWithTheMigration(t *testing.T) {
+	j := withBoundTopic(t, nil, "")
+	j.there.work("billing")
+	stop := j.join("")
+	j.mayMove("-queue billing -wait 1m", 0)
+	stop()
+	must(t, errors.Join(j.source.Kill(), j.source.Start())) // this disconnects the source's clients
+	must(t, publishNumbered(j.here.channel(), "billing", 0, 1))
+	j.wantRefused()
+	j.importSays("-finish", 0)
+	must(t, j.readBilling())
+}

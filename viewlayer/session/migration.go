@@ -1,0 +1,41 @@
+package session
+
+import (
+	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
+)
+
+// During a migration from RabbitMQ, subscribers need the messages that are published there. The
+// importer relays those of amq.topic. It cannot relay those that a queue's workers consume there
+// (topic/bypass.go).
+
+// readsQueue reports whether a filter that reaches a queue is its reader. A filter that begins with
+// a wildcard reaches all queues, so it counts only if it matches the queue's name.
+func readsQueue(p *access.Principal, f filter, t *topic.Topic) bool {
+	return (f.home() != anyHome || matchesTopic(f.pattern, []byte(t.Name))) && mayReadTopic(p, t)
+}
+
+// admitReader refuses a subscription that would miss messages of a queue.
+func (v *View) admitReader(p *access.Principal, namespace string, f filter) error {
+	topics, err := v.reached(namespace, v.lastRules.Load().homes(f))
+	for _, t := range topics {
+		if v.topics.IsBypassed(t) && readsQueue(p, f, t) {
+			return v.topics.AdmitReader(t)
+		}
+	}
+	return err
+}
+
+// ReadsQueue reports whether any session, online or offline, is a reader of a queue.
+func (v *View) ReadsQueue(t *topic.Topic) (bool, error) {
+	rs, err := v.rules()
+	if err != nil {
+		return false, err
+	}
+	for id, f := range v.subscriptionsTo(t, rs) {
+		if readsQueue(v.rightsOf(id), f, t) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
