@@ -99,7 +99,7 @@ func TestAnMQTTBridgeCannotDuplicateAMigrationsMessages(t *testing.T) {
 	}
 	add("early", "shop%3A", alias)
 	j.awaitLink("early", "running")
-	j.importSays("-both -dry-run", 0)
+	j.importSays("-both -dry-run", 1, "link 'early' in vhost 'shop' connects it with the source")
 	ch := j.there.channel()
 	must(t, ch.QueueBind("billing", "s.#", "amq.topic", false, nil))
 	for _, mode := range []string{"", "-both"} {
@@ -119,6 +119,14 @@ func TestAnMQTTBridgeCannotDuplicateAMigrationsMessages(t *testing.T) {
 	j.awaitLink("aliased", "is being migrated")
 	j.awaitLink("elsewhere", "running")
 	client.ExpectEmpty(t, j.here.channel(), "billing")
+}
+
+func TestAnMQTTBridgeCannotReturnTheRelayedMessages(t *testing.T) {
+	j, _ := newLinkedSides(t)
+	defer j.join("")()
+	j.mayMove("-queue billing -wait 1m", 0)
+	j.inShop("link add back -from mqtt:s/# -to mqtt://shop%3Aguest:guest@"+j.source.MQTT+"/s/#", 0)
+	j.awaitLink("back", "is being migrated")
 }
 
 func TestAOneWayImportStopsForALinkThatReturnsItsMessages(t *testing.T) {

@@ -3,6 +3,8 @@ package imports_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strconv"
 	"testing"
 	"time"
 
@@ -180,4 +182,39 @@ func TestTheRefusalOfReadersEndsWithTheMigration(t *testing.T) {
 	j.wantRefused()
 	j.importSays("-finish", 0)
 	must(t, j.readBilling())
+}
+
+func TestAnMQTTSessionGetsWhatIsPublishedAtTheSource(t *testing.T) {
+	j := withBoundTopic(t, nil, "")
+	ch := j.there.channel()
+	must(t, ch.QueueBind("billing", "plant.#", "amq.topic", false, nil)) // the queue's copies must not reach the session
+	stop := j.join("")
+	j.here.work("billing")
+	device := j.connectDevice()
+	wantSuback(t, device, "plant/+/temp", granted)
+	wantSuback(t, device, "v1.0/#", granted)
+	j.mayMove("-topic mqtt.from-amqp -wait 1m", 0)
+	publish := func(ch *amqp.Channel, key string, n int) {
+		client.NewConfirmer(t, ch).Sends("amq.topic", key, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(strconv.Itoa(n))}, true)
+	}
+	expect := func(topic string, n int) {
+		t.Helper()
+		if m := client.Arrival(t, device.Messages); m.Topic != topic || string(m.Payload) != fmt.Sprint(n) {
+			t.Fatalf("%s arrived on %s, not %d on %s", m.Payload, m.Topic, n, topic)
+		}
+	}
+	publish(ch, "plant.a.other", 0)
+	publish(ch, "plant.a.temp", 1)
+	expect("plant/a/temp", 1)
+	publish(j.here.channel(), "plant.b.temp", 2)
+	expect("plant/b/temp", 2)
+
+	stop()
+	publish(ch, "v1/0.alarm", 3)
+	defer j.join("")()
+	expect("v1.0/alarm", 3)
+
+	_, err := device.Unsubscribe(t.Context(), &paho.Unsubscribe{Topics: []string{"plant/+/temp", "v1.0/#"}})
+	must(t, err)
+	j.there.awaitQueues(false, "polylog.to.topic.mqtt.from-amqp")
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/polylog-broker/polylog/gateway/migration/importapi"
 	"github.com/polylog-broker/polylog/gateway/migration/importstate"
 	"github.com/polylog-broker/polylog/gateway/web/api"
-	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -78,16 +77,14 @@ func (a *attempt) bridgePeer(u uri) *importapi.LinkPeer {
 	return &importapi.LinkPeer{Cluster: importapi.MQTTEndpoint(u.address, vhost), Vhost: a.Vhost, ClientID: a.remoteClientID()}
 }
 
-// checkBridgeLoop fails if a bridge leads to the source of a migration, and both brokers would
-// route its messages to the same queues.
+// checkBridgeLoop fails if a bridge leads to the source of a migration. The importer relays the
+// source's MQTT messages too, so they would arrive twice, or loop.
 func (a *attempt) checkBridgeLoop(u uri) error {
-	if !importstate.IsJoined(a.b.Store, a.Vhost) || !importstate.IsJoinedWith(a.b.Store, a.Vhost, a.bridgePeer(u).Cluster) ||
-		!a.b.Router.HasTopicBindings(a.Vhost, new(exchange.Route)) {
+	if !importstate.IsJoined(a.b.Store, a.Vhost) || !importstate.IsJoinedWith(a.b.Store, a.Vhost, a.bridgePeer(u).Cluster) {
 		return nil
 	}
 	a.noteBlockedPeer(*a.bridgePeer(u))
-	return fmt.Errorf("vhost '%s' is being migrated from the remote, so the queues that are bound to amq.topic would get "+
-		"the bridge's messages twice; delete the bridge", a.Vhost)
+	return fmt.Errorf("vhost '%s' is being migrated from the remote, so the bridge would duplicate or loop messages; delete the bridge", a.Vhost)
 }
 
 // ShovelQueues returns the names that a vhost's shovels use for their own queues.

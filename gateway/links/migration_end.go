@@ -6,7 +6,6 @@ import (
 	"github.com/polylog-broker/polylog/gateway/migration/importstate"
 	"github.com/polylog-broker/polylog/gateway/web/api"
 	"github.com/polylog-broker/polylog/logstore"
-	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/policy"
 )
 
@@ -23,7 +22,7 @@ func (r *Runner) migratingVhost(l *link) string {
 	case l.err != nil, l.raw == nil, l.IsImported, l.kind == Upstream: // the link has no backlog
 		return ""
 	case l.kind == Bridge:
-		if importstate.IsJoined(r.b.Store, l.Vhost) && r.b.Router.HasTopicBindings(l.Vhost, new(exchange.Route)) {
+		if importstate.IsJoined(r.b.Store, l.Vhost) {
 			return l.Vhost
 		}
 		return ""

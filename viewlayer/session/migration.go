@@ -1,7 +1,11 @@
 package session
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
@@ -38,4 +42,37 @@ func (v *View) ReadsQueue(t *topic.Topic) (bool, error) {
 		}
 	}
 	return false, nil
+}
+
+const (
+	// relayedFiltersMax bounds the bindings that the importer keeps at the source for subscribers.
+	relayedFiltersMax = 1000
+	bindingKeyMax     = 255 // AMQP's short string
+)
+
+// RelayKeys returns binding keys for amq.topic that match at least what the sessions of a namespace
+// subscribe to. If there are any, it creates message.BridgeTopic, where such messages belong.
+func (v *View) RelayKeys(namespace string) (keys []string, err error) {
+	prefix := filterPrefix + scoped(namespace, "")
+	for from := prefix; ; {
+		stored, _, _ := v.store.Seek(from)
+		rest, found := strings.CutPrefix(stored, prefix)
+		if !found {
+			break
+		}
+		pattern, _, _ := strings.Cut(rest, "\x00")
+		if len(keys) == relayedFiltersMax || len(pattern) > bindingKeyMax {
+			keys = []string{"#"}
+			break
+		}
+		if !strings.HasPrefix(pattern, "$") { // each broker has its own system topics
+			keys = append(keys, strings.ReplaceAll(string(message.AppendSwapped(nil, []byte(pattern))), "+", "*"))
+		}
+		from = prefix + pattern + "\x01" // after the filter's other subscribers
+	}
+	if len(keys) > 0 {
+		_, err = v.findOrCreate(namespace, []byte(message.BridgeTopic))
+	}
+	slices.Sort(keys)
+	return slices.Compact(keys), err
 }

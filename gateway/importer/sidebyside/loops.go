@@ -122,11 +122,8 @@ func (v *vhost) checkLinks(ctx context.Context, views [2]*view) error {
 		q := views[here].queues[queue]
 		return q != nil && q.Captures || views[here].feedersOf(queue) != "" || v.IsChosen(queue) && views[there].feedersOf(queue) != ""
 	}
-	// The importer forwards nothing for MQTT sessions, so a bridge that serves only those is harmless.
-	takesMQTT := func(b importapi.Binding) bool { return b.Source == message.TopicExchange && !isOfMQTT(b.Destination) }
-	hasMQTTQueues := slices.ContainsFunc(views[here].bindings, takesMQTT) || slices.ContainsFunc(views[there].bindings, takesMQTT)
 	for _, l := range links {
-		if l.Peer.MayDuplicate(isBound) && (hasMQTTQueues || !l.Peer.IsBridge()) {
+		if l.Peer.MayDuplicate(isBound) {
 			return fatal{Err: LoopError{l}}
 		}
 	}
