@@ -1,9 +1,9 @@
 package main
 
-// amqp091Excluded crash the test process.
-var amqp091Excluded = []string{"TestIntegrationConsumeFlow"}
-
-const amqp091WhyExcluded = "it crashes when channel.flow(false) is no error: RabbitMQ refuses it, Polylog serves it"
+var amqp091Excluded = map[string]string{
+	"TestIntegrationConsumeFlow":                          "it crashes when channel.flow(false) is no error: RabbitMQ refuses it, Polylog serves it",
+	"TestConnectionRecoverySkipAndContinueNoInfiniteLoop": "the client hangs if its refused call takes the answer to the channel's reopening",
+}
 
 const (
 	wantsDocker  = "it starts and stops brokers with docker compose"

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -56,9 +57,9 @@ type suite struct {
 	args   []string // of go test
 	ginkgo string   // the Go test that runs its Ginkgo specs, if it has any
 
-	// excluded are Go tests that would crash or hang on Polylog. Only a peer is given them.
-	excluded    []string
-	whyExcluded string
+	// excluded has the Go tests that can crash or hang on Polylog, with the reasons. Only a peer is
+	// given them.
+	excluded map[string]string
 
 	racy map[string]string // the Go tests that are repeated if they fail, each with its race
 
@@ -89,7 +90,7 @@ func (o options) excluded(s suite) []string {
 	if o.Peers {
 		return nil
 	}
-	return s.excluded
+	return slices.Sorted(maps.Keys(s.excluded))
 }
 
 func suiteNamed(name string) (suite, bool) {
@@ -116,7 +117,7 @@ var suites = []suite{
 		name: "amqp091-go", module: "github.com/rabbitmq/amqp091-go", version: "v1.16.0", protocol: amqpZero, limit: 8 * time.Minute,
 		// The suite's tests of reconnection close connections through the management API.
 		managed: true, defaultPorts: true, logins: onlyGuest, peerConfig: rabbitDefaultPorts,
-		args: []string{"-tags", "integration"}, excluded: amqp091Excluded, whyExcluded: amqp091WhyExcluded,
+		args: []string{"-tags", "integration"}, excluded: amqp091Excluded,
 		racy: map[string]string{"TestDeclareArgsRejectToDeadLetterQueue": "it polls ten times without waiting for its own reject"},
 		prepare: func(_ context.Context, module string, at target) (run string, env []string, end func() error, err error) {
 			return module, []string{"AMQP_URL=" + at.amqpURL() + "/"}, nothing, nil
@@ -175,8 +176,8 @@ var suites = []suite{
 	{
 		name: "paho-go", module: "github.com/eclipse/paho.mqtt.golang", version: "v1.5.2", protocol: mqttThree, limit: 9 * time.Minute,
 		defaultPorts: true, logins: nobody, peerConfig: []string{mosquittoDefaultPort}, file: "fvt_client_test.go",
-		excluded: []string{"Test_OverLengthTopic"}, whyExcluded: "it waits forever for a topic of 65,535 bytes, and Polylog allows 4,096",
-		racy: map[string]string{"Test_Ack_After_Disconnect": "it publishes without waiting for its subscription"},
+		excluded: map[string]string{"Test_OverLengthTopic": "it waits forever for a topic of 65,535 bytes, and Polylog allows 4,096"},
+		racy:     map[string]string{"Test_Ack_After_Disconnect": "it publishes without waiting for its subscription"},
 		prepare: func(_ context.Context, module string, _ target) (run string, env []string, end func() error, err error) {
 			return module, []string{"TEST_FVT_ADDR=127.0.0.1"}, nothing, nil
 		},

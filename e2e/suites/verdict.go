@@ -105,7 +105,7 @@ func (o options) judge(s suite, got *report, ref *reference, log io.Writer) row 
 	if o.Only == "" {
 		for _, name := range o.excluded(s) {
 			r.counts.skipped++
-			r.note(false, "skipped only here: %s%s", name, inParentheses(s.whyExcluded))
+			r.note(false, "skipped only here: %s%s", name, inParentheses(s.excluded[name]))
 		}
 	}
 	if got.Broken != "" {

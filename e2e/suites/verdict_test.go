@@ -83,7 +83,7 @@ func TestRecordingPrintsTheOutputOfEachFailure(t *testing.T) {
 
 func TestTheTableHasARowForEachSuite(t *testing.T) {
 	t.Parallel()
-	a := suite{name: "a", version: "v1", protocol: amqpZero, excluded: []string{"crash"}, whyExcluded: "it crashes"}
+	a := suite{name: "a", version: "v1", protocol: amqpZero, excluded: map[string]string{"crash": "it crashes"}}
 	b := suite{name: "longer", version: "2.0", protocol: kafkaProtocol}
 	ref := &reference{Broker: "RabbitMQ 4.2", Passed: 120, Skipped: 1, Failures: map[string]string{"theirs": ""}}
 	got := table([]row{
