@@ -173,8 +173,16 @@ func anExcludedGroupKeepsItsOffsetAtTheSource(m *move) {
 	m.importWith("-except-groups " + g.name).ends(0)
 	g.commit(m.here, 9) // it has started at the end
 	g.commit(m.here, 10)
+	member := m.here.client(kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(m.topic), kgo.DisableAutoCommit())
+	awaitLong(m.t, "the member", func() error {
+		if id, _ := member.GroupMetadata(); id == "" {
+			return errors.New("it has not joined")
+		}
+		return nil
+	})
 	m.follow()
 	m.awaitRow(g.name, "must wait: it began to read topic 'excluded' here")
+	member.Close()
 	g.awaitOffset(m.there, 4)
 	g.commit(m.here, 4)
 	m.awaitRow(g.name, "may move")

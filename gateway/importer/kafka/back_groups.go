@@ -28,6 +28,7 @@ type groupHere struct {
 	hasRun  bool   // this process has seen the group with members at Polylog
 	isAhead bool   // some of the group's offsets are not copied to the source yet
 	blocker string // why the source lacks some of the group's offsets, or ""
+	skipped string // why the group may have skipped records here, or ""
 	onBoth  int    // consecutive rounds in which the group had members on both brokers
 	refusal string // why Kafka rejected the group's offsets in the last round
 }
@@ -196,7 +197,7 @@ func (k *Kafka) sendGroups(ctx context.Context) error {
 
 // offsetsToSend compares a group's offsets on both sides. g is nil if Kafka lacks the group.
 func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) (offsets kadm.Offsets, pairs map[topicPartition]offsetPair) {
-	h.isAhead, h.blocker, pairs = false, "", map[topicPartition]offsetPair{}
+	h.isAhead, h.blocker, h.skipped, pairs = false, "", "", map[topicPartition]offsetPair{}
 	for _, in := range h.Topics {
 		name := topic.KafkaName(in.Topic)
 		// Such a topic was deleted at the source, and only a finished topic is still copied back. A topic
@@ -228,7 +229,8 @@ func (k *Kafka) offsetsToSend(ctx context.Context, g *kafkaGroup, h *groupHere) 
 				continue
 			}
 			if found && exact && reached < o.Began {
-				h.blocker = beganHere(name)
+				h.skipped = beganHere(name)
+				h.blocker = h.skipped
 				k.WarnOnce("the offsets of group %q are not copied back: %s", h.Name, h.blocker)
 				continue
 			}

@@ -33,7 +33,7 @@ func lacksLateRecords(topic string) string {
 
 func beganHere(topic string) string {
 	return fmt.Sprintf("it began to read topic '%s' here without its offsets from the source, and may have skipped records; "+
-		"reset it to the same offsets on both sides", topic)
+		"stop it, and reset it here to the source's offsets", topic)
 }
 
 // noteProgress updates the progress after a round has copied. began is a time before that round
@@ -88,6 +88,8 @@ func (k *Kafka) judgeGroup(row *importapi.Row) {
 		row.BlockRollback("it has members at Polylog; stop them all, and wait for the session timeout of static or killed members")
 		if unreadable != "" { // a first member at Polylog must not open the gate for the others
 			row.BlockMigration(unreadable)
+		} else if h != nil && h.skipped != "" {
+			row.BlockMigration(h.skipped)
 		}
 	case unreadable != "":
 		row.Reason = unreadable
