@@ -71,7 +71,7 @@ func TestAQueueRefusesReadersUntilItsWorkersHaveMoved(t *testing.T) {
 	j.wantRefused(kgo.ConsumerGroup("modern"), kgo.ServerSideBalancer())
 	j.wantRefused(kgo.ShareGroup("copies"))
 	device := j.connectDevice()
-	for _, filter := range []string{"billing", "billing/+", "$share/g/billing", "#"} {
+	for _, filter := range []string{"billing", "billing/+", "$share/g/billing"} {
 		wantSuback(t, device, filter, notAuthorized)
 	}
 	wantSuback(t, device, "+/status", granted)
@@ -130,6 +130,54 @@ func TestAWorkerThatRollsBackPastAReaderIsALoss(t *testing.T) {
 	_, err := admin.DeleteGroup(t.Context(), "audit")
 	must(t, err)
 	j.mayMove("-queue billing -to source -wait 1m", 0)
+}
+
+func TestMessagesFlowToAReaderWithoutWorkers(t *testing.T) {
+	j := withBoundTopic(t, nil, "")
+	defer j.join("")()
+	j.mayMove("-queue billing -wait 1m", 0)
+	device := j.connectDevice()
+	wantSuback(t, device, "billing", granted)
+	must(t, publishNumbered(j.there.channel(), "billing", 0, 1))
+	device.ExpectTopic("billing")
+	j.awaitProblems("import-loss", 0)
+
+	client.Next(t, j.there.work("billing")) // the reader has not taken the job from a later worker
+}
+
+func TestSubscribersOfTheTopicExchangeAreNoReadersOfAQueue(t *testing.T) {
+	for filter, key := range map[string]string{"#": "", "billing/#": "billing.#"} {
+		t.Run(key, func(t *testing.T) {
+			j := withBoundTopic(t, nil, "")
+			ch := j.there.channel()
+			if key != "" {
+				must(t, ch.QueueBind("billing", key, "amq.topic", false, nil))
+			}
+			j.there.work("billing")
+			defer j.join("")()
+			j.mayMove("-queue billing -wait 1m", 0)
+			j.wantRefused()
+			device := j.connectDevice()
+			wantSuback(t, device, filter, granted)
+			j.mayMove("-topic mqtt.from-amqp -wait 1m", 0)
+			client.NewConfirmer(t, ch).Sends("amq.topic", "billing.paid", amqp.Publishing{Body: []byte("1")}, true)
+			device.ExpectTopic("billing/paid")
+			j.mayMove("-queue billing -to source -wait 1m", 0)
+			j.awaitProblems("import-loss", 0)
+		})
+	}
+}
+
+func TestFinishPrintsTheLossesThatItForgets(t *testing.T) {
+	j := withBoundTopic(t, nil, "")
+	stop := j.join("")
+	j.mayMove("-queue billing -wait 1m", 0)
+	wantSuback(t, j.connectDevice(), "billing", granted)
+	j.there.work("billing")
+	j.awaitProblems("import-loss", 1)
+	stop()
+	must(t, errors.Join(j.source.Kill(), j.source.Start())) // this disconnects the source's clients
+	j.importSays("-finish", 0, "readers may have MISSED messages")
 }
 
 func TestAWorkerThatPollsTheSourceEndangersReadersToo(t *testing.T) {

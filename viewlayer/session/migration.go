@@ -13,21 +13,19 @@ import (
 // importer relays those of amq.topic. It cannot relay those that a queue's workers consume there
 // (topic/bypass.go).
 
-// readsQueue reports whether a filter that reaches a queue is its reader. A filter that begins with
-// a wildcard reaches all queues, so it counts only if it matches the queue's name.
-func readsQueue(p *access.Principal, f filter, t *topic.Topic) bool {
-	return (f.home() != anyHome || matchesTopic(f.pattern, []byte(t.Name))) && mayReadTopic(p, t)
+// readsQueue reports whether a filter asks for a queue's messages. A leading wildcard, or the name
+// of a queue that is bound to amq.topic, asks for that exchange's messages, as it does at RabbitMQ.
+func (v *View) readsQueue(p *access.Principal, f filter, t *topic.Topic) bool {
+	return f.home() == t.Name && !v.opts.Router.IsBoundToTopicExchange(t) && mayReadTopic(p, t)
 }
 
 // admitReader refuses a subscription that would miss messages of a queue.
 func (v *View) admitReader(p *access.Principal, namespace string, f filter) error {
-	topics, err := v.reached(namespace, v.lastRules.Load().homes(f))
-	for _, t := range topics {
-		if v.topics.IsBypassed(t) && readsQueue(p, f, t) {
-			return v.topics.AdmitReader(t)
-		}
+	t, err := v.topics.Find(namespace, f.home())
+	if err == nil && reaches(f.home(), t) && v.readsQueue(p, f, t) {
+		return v.topics.AdmitReader(t)
 	}
-	return err
+	return nil // reading the topic reports its other errors
 }
 
 // ReadsQueue reports whether any session, online or offline, is a reader of a queue.
@@ -37,7 +35,7 @@ func (v *View) ReadsQueue(t *topic.Topic) (bool, error) {
 		return false, err
 	}
 	for id, f := range v.subscriptionsTo(t, rs) {
-		if readsQueue(v.rightsOf(id), f, t) {
+		if v.readsQueue(v.rightsOf(id), f, t) {
 			return true, nil
 		}
 	}

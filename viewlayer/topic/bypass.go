@@ -12,15 +12,10 @@ func (e *BypassedError) Error() string {
 	return fmt.Sprintf("queue '%s' has workers at RabbitMQ, whose messages a reader would miss; move them first, or read a bound topic", e.Name)
 }
 
-// IsBypassed reports whether a queue has workers at the source of a migration.
-func (c *Catalog) IsBypassed(t *Topic) bool {
-	return t.IsQueue() && c.isBypassed != nil && c.isBypassed(t.Namespace, t.Name)
-}
-
 // AdmitReader returns a *BypassedError if a reader would miss messages of the topic. It also notes
 // an incident, because most requests cannot carry the reason.
 func (c *Catalog) AdmitReader(t *Topic) error {
-	if !c.IsBypassed(t) {
+	if !t.IsQueue() || c.isBypassed == nil || !c.isBypassed(t.Namespace, t.Name) {
 		return nil
 	}
 	c.NoteIncident(IncidentReaderRefused, t.Namespace, t.Name, 1, nil)

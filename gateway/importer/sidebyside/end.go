@@ -86,8 +86,17 @@ func (b *Bridge) Clients(ctx context.Context, name string) ([]importapi.Client, 
 
 // Forget removes a vhost's relays, then its report and agreed state from the node, and then the
 // source's mark. The node keeps the history of the source's rules if the migration was finished
-// rather than abandoned.
+// rather than abandoned. Forget prints the report's losses, because nothing shows them afterwards.
 func (b *Bridge) Forget(ctx context.Context, name string, isFinished bool) error {
+	rows, err := b.vhost(name).reportedRows(ctx)
+	if err != nil {
+		return err
+	}
+	for _, row := range rows {
+		for _, loss := range row.Lost {
+			b.Warn(importapi.Object(row.Kind, row.Name, name) + ": " + loss.What)
+		}
+	}
 	if err := b.vhost(name).removeRelays(ctx); err != nil {
 		return err
 	}

@@ -39,7 +39,7 @@ func (f flow) to() string {
 }
 
 // chooseFlow directs a queue's messages to the broker that has all its consumers, or else its
-// polling clients.
+// polling clients, or else its readers.
 func (b *Bridge) chooseFlow(q *queue) flow {
 	hasHere, hasThere := q.counts[here].consumers > 0, q.counts[there].consumers > 0
 	switch {
@@ -64,6 +64,9 @@ func (b *Bridge) chooseFlow(q *queue) flow {
 	}
 	if on, is := q.wanted(); is {
 		return flow{true, on.other()}
+	}
+	if q.isRead && !q.isBypassed && !q.isAbandoned() { // at the source, a message could expire or be consumed unread
+		return flow{true, there}
 	}
 	return flow{}
 }

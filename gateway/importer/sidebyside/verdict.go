@@ -415,20 +415,27 @@ const autoDeleteLoss = "its copy on one broker was deleted while no importer ran
 // recall takes over the losses and the workers at the source from the previous importer's report,
 // and notes the losses since that report.
 func (s *session) recall(ctx context.Context) error {
-	var reports []importapi.Report
-	if err := s.sides[here].get(ctx, "/api/polylog/moves", &reports); err != nil && !isRefusal(err) {
-		return err
-	}
+	rows, err := s.reportedRows(ctx)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	for _, row := range rows {
+		s.recallRow(row)
+	}
+	return err
+}
+
+// reportedRows returns the rows of the last report that the node has stored.
+func (v *vhost) reportedRows(ctx context.Context) (rows []importapi.Row, err error) {
+	var reports []importapi.Report
+	if err := v.sides[here].get(ctx, "/api/polylog/moves", &reports); err != nil && !isRefusal(err) {
+		return nil, err
+	}
 	for _, r := range reports {
-		if r.Vhost == s.name && r.Kind == importapi.KindRabbitMQ {
-			for _, row := range r.Rows {
-				s.recallRow(row)
-			}
+		if r.Vhost == v.name && r.Kind == importapi.KindRabbitMQ {
+			rows = append(rows, r.Rows...)
 		}
 	}
-	return nil
+	return rows, nil
 }
 
 func (s *session) recallRow(row importapi.Row) {
