@@ -197,6 +197,22 @@ func TestAWorkerThatPollsTheSourceEndangersReadersToo(t *testing.T) {
 	j.awaitProblems("import-loss", 1)
 }
 
+func TestTheRefusalEndsWhenAnIdleWorkerPollsHere(t *testing.T) {
+	j := withBoundTopic(t, nil, "")
+	_, stopWorker := j.there.startWorker("billing")
+	defer j.join("")()
+	j.mayMove("-queue billing -wait 1m", 0)
+	stopWorker()
+	j.wantRefused()
+	worker, device := j.here.channel(), j.connectDevice()
+	awaitLong(t, "the end of the refusal", func() error {
+		client.ExpectEmpty(t, worker, "billing")
+		time.Sleep(time.Second) // simulated
+		_, err := device.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "billing", QoS: 1}}})
+		return err
+	})
+}
+
 func TestKafkaWorkersShareAQueueWithWorkersAtTheSource(t *testing.T) {
 	for name, consumer := range map[string]kgo.Opt{"share": kgo.ShareGroup("billing"), "moved": kgo.ConsumerGroup("workers")} {
 		t.Run(name, func(t *testing.T) {

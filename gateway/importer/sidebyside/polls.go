@@ -67,9 +67,9 @@ func (s *session) noteNamed(name string, from where) {
 	}
 }
 
-// watchPolls reads the statistics of the queues that have messages or readers but no consumer,
-// until the session ends. It runs separately from the topology polls, because a cluster queries all
-// its nodes for statistics.
+// watchPolls reads the statistics of the queues that have no consumer, and have messages or may
+// have readers, until the session ends. It runs separately from the topology polls, because a
+// cluster queries all its nodes for statistics.
 func (s *session) watchPolls() {
 	for tick.Sleep(s.ctx, lookEvery) == nil {
 		for _, q := range s.duePollReads() {
@@ -112,7 +112,7 @@ func (s *session) duePollReads() (due []*queue) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, q := range s.queues {
-		d, waits := &q.demand, q.counts[here].ready+q.counts[there].ready > 0 || q.isRead
+		d, waits := &q.demand, q.counts[here].ready+q.counts[there].ready > 0 || q.isRead || q.isBypassed
 		if waits && q.isOnBoth && !q.hasConsumers() && time.Since(d.read) > min(d.read.Sub(d.first)/4, pollReadMax) && !s.IsHere(q.name) && !s.IsThere(q.name) {
 			due = append(due, q)
 		}
