@@ -278,6 +278,11 @@ func TestAnMQTTSessionGetsWhatIsPublishedAtTheSource(t *testing.T) {
 	defer j.join("")()
 	expect("v1.0/alarm", 3)
 
+	// RabbitMQ would change the dot in the topic of an MQTT publisher.
+	j.awaitProblems("import-loss", 0)
+	client.ConnectPaho(t, j.source, &paho.Connect{ClientID: "sensor", Username: "shop:mover", UsernameFlag: true, Password: []byte(sourcePassword), PasswordFlag: true})
+	j.statusShows("subscriptions with a dot may have MISSED")
+
 	_, err := device.Unsubscribe(t.Context(), &paho.Unsubscribe{Topics: []string{"plant/+/temp", "v1.0/#"}})
 	must(t, err)
 	j.there.awaitQueues(false, "polylog.to.topic.mqtt.from-amqp")
