@@ -33,6 +33,7 @@ func TestEveryErrorOfTheViewsHasItsReplyCode(t *testing.T) {
 		"topic.GrowthError":           {&topic.GrowthError{}, wire.InternalError}, // AMQP adds no partitions
 		"topic.FixedPartitionsError":  {&topic.FixedPartitionsError{}, wire.InternalError},
 		"topic.ImportError":           {&topic.ImportError{}, wire.PreconditionFailed},
+		"topic.BypassedError":         {&topic.BypassedError{}, wire.InternalError}, // only Kafka and MQTT readers get it
 		"topic.ConfigError":           {&topic.ConfigError{}, wire.PreconditionFailed},
 		"topic.NameError":             {&topic.NameError{Name: "amq.q"}, wire.AccessRefused},
 		"exchange.UnknownError":       {&exchange.UnknownError{}, wire.NotFound},
