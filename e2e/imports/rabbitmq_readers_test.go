@@ -252,11 +252,13 @@ func TestAnMQTTSessionGetsWhatIsPublishedAtTheSource(t *testing.T) {
 	j := withBoundTopic(t, nil, "")
 	ch := j.there.channel()
 	must(t, ch.QueueBind("billing", "plant.#", "amq.topic", false, nil)) // the queue's copies must not reach the session
+	device := j.connectDevice()
+	wantSuback(t, device, "v1.0/#", granted)
+	j.importSays("-both -dry-run", 0, "nothing has changed")
+	j.inShop("topic show mqtt.from-amqp", 1)
 	stop := j.join("")
 	j.here.work("billing")
-	device := j.connectDevice()
 	wantSuback(t, device, "plant/+/temp", granted)
-	wantSuback(t, device, "v1.0/#", granted)
 	j.mayMove("-topic mqtt.from-amqp -wait 1m", 0)
 	publish := func(ch *amqp.Channel, key string, n int) {
 		client.NewConfirmer(t, ch).Sends("amq.topic", key, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(strconv.Itoa(n))}, true)
@@ -278,12 +280,32 @@ func TestAnMQTTSessionGetsWhatIsPublishedAtTheSource(t *testing.T) {
 	defer j.join("")()
 	expect("v1.0/alarm", 3)
 
-	// RabbitMQ would change the dot in the topic of an MQTT publisher.
-	j.awaitProblems("import-loss", 0)
-	client.ConnectPaho(t, j.source, &paho.Connect{ClientID: "sensor", Username: "shop:mover", UsernameFlag: true, Password: []byte(sourcePassword), PasswordFlag: true})
-	j.statusShows("subscriptions with a dot may have MISSED")
+	// RabbitMQ gives this key to an MQTT publisher's "v1.0/alarm", and to "v1/0/alarm".
+	publish(ch, "v1.0.alarm", 4)
+	expect("v1.0/alarm", 4)
 
 	_, err := device.Unsubscribe(t.Context(), &paho.Unsubscribe{Topics: []string{"plant/+/temp", "v1.0/#"}})
 	must(t, err)
 	j.there.awaitQueues(false, "polylog.to.topic.mqtt.from-amqp")
+}
+
+func TestADotInAFilterDoesNotGetAroundAPermission(t *testing.T) {
+	j := withBoundTopic(t, nil, "")
+	defer j.join("")()
+	j.here.put("users/john.doe", `{"password":"`+sourcePassword+`","tags":""}`)
+	j.inShop(`permission set john.doe .* .* .*`, 0)
+	j.inShop(`permission set-topic john.doe amq.topic ^$ ^({username}[.]|secret/)`, 0)
+	device := client.ConnectPaho(t, j.b, &paho.Connect{
+		ClientID: "john", Username: "shop:john.doe", UsernameFlag: true, Password: []byte(sourcePassword), PasswordFlag: true,
+	})
+	wantSuback(t, device, "secret.plans/#", granted)
+	wantSuback(t, device, "john.doe/#", granted)
+	j.mayMove("-topic mqtt.from-amqp -wait 1m", 0)
+	confirmer := client.NewConfirmer(t, j.there.channel())
+	for _, key := range []string{"secret.plans.a", "john.doe.inbox"} {
+		confirmer.Sends("amq.topic", key, amqp.Publishing{DeliveryMode: amqp.Persistent}, true)
+	}
+	if m := client.Arrival(t, device.Messages); m.Topic != "john.doe/inbox" {
+		t.Errorf("the first message has the topic %s", m.Topic)
+	}
 }

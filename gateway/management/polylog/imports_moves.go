@@ -173,18 +173,16 @@ func (c *call) showTopology() (any, error) {
 	}
 	all.HasTables, all.BoundTopics = true, c.boundTopics(all.Bindings)
 	all.ShovelQueues = links.ShovelQueues(c.Broker, c.Vhost)
-	err := c.bindSubscribers(&all)
-	if err != nil {
-		return nil, err
-	}
+	c.bindSubscribers(&all)
+	var err error
 	all.Queues, err = c.queuesForImport()
 	return all, err
 }
 
 // bindSubscribers presents the MQTT subscriptions as the bindings of a topic, so that the importer
 // relays the messages that are published to amq.topic at the source.
-func (c *call) bindSubscribers(all *importapi.Topology) error {
-	keys, err := c.Sessions.RelayKeys(c.Vhost)
+func (c *call) bindSubscribers(all *importapi.Topology) {
+	keys := c.Sessions.RelayKeys(c.Vhost)
 	for _, key := range keys {
 		all.Bindings = append(all.Bindings, importapi.Binding{
 			Source: message.TopicExchange, Destination: message.BridgeTopic, DestinationType: "queue", Key: key,
@@ -193,7 +191,6 @@ func (c *call) bindSubscribers(all *importapi.Topology) error {
 	if len(keys) > 0 {
 		all.BoundTopics = append(all.BoundTopics, importapi.BoundTopic{Name: message.BridgeTopic})
 	}
-	return err
 }
 
 // boundTopics lists the topics that have bindings. It omits declared streams, because a client may
