@@ -41,6 +41,7 @@ func importRabbitMQ(fs *flag.FlagSet) apiAction {
 		}
 		return nil
 	})
+	fs.BoolVar(&m.IgnoresRetained, "ignore-retained", false, "finish although the source serves MQTT, and may hold retained messages")
 	amqp := fs.String("amqp", "", "the source's AMQP `ADDRESS`: amqp://HOST:PORT or amqps://HOST:PORT (default: discovered through its API)")
 	fs.BoolVar(&m.Both, "both", false, "with -follow: forward messages and declarations in both directions, so that clients can migrate one at a time")
 	fs.Func("here", "with -both: always forward queues whose full name matches this `REGEXP` to Polylog", wholeMatch(&m.Here))

@@ -40,6 +40,8 @@ type RabbitMQ struct {
 	Vhosts, Queues importer.Pattern
 	Definitions    bool
 	ReadBy         string // the protocols over which messages are read; if empty, it depends on the source
+	// IgnoresRetained lets Finish succeed although the source may hold retained MQTT messages.
+	IgnoresRetained bool
 
 	source          overview
 	cluster         *rabbitnodes.Cluster // nil if the source is Polylog
@@ -135,6 +137,9 @@ func (r *RabbitMQ) Run(ctx context.Context) (importer.Summary, error) {
 		return nil, err
 	}
 	if err := r.findNodes(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.checkRetained(ctx); err != nil {
 		return nil, err
 	}
 	if r.source.HasNoStatistics {

@@ -75,9 +75,8 @@ var pluginEffects = [][2]string{
 	{"auth_backend_ldap", needsBackend["ldap"]}, {"auth_backend_http", needsBackend["http"]},
 	{"auth_backend_oauth2", needsOAuth},
 	{"auth_mechanism_ssl", "logins by certificate need the tls settings here, which no import copies"},
-	{"mqtt", "retained MQTT messages are NOT imported, because RabbitMQ cannot list them; publish them again here"},
 	{"auth_backend_cache", ""}, {"management", ""}, {"web_dispatch", ""}, {"prometheus", ""}, {"peer_discovery", ""}, {"top", ""},
-	{"random_exchange", ""}, {"amqp1_0", ""}, {"consistent_hash_exchange", ""}, {"delayed_message_exchange", ""}, {"message_deduplication", ""},
+	{"mqtt", ""}, {"random_exchange", ""}, {"amqp1_0", ""}, {"consistent_hash_exchange", ""}, {"delayed_message_exchange", ""}, {"message_deduplication", ""},
 	{"", "Polylog has no such plugin"},
 }
 
