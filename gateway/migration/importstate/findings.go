@@ -26,7 +26,7 @@ type findings struct {
 var noFindings findings
 
 func (f *Findings) of(vhost string) *findings {
-	stored, _ := f.Store.Get(reportPrefix + vhost + "\x00" + importapi.KindRabbitMQ)
+	stored, _ := f.Store.Get(inVhost(reportPrefix, vhost) + importapi.KindRabbitMQ)
 	known, isKnown := f.byVhost.Load(vhost)
 	switch {
 	case len(stored) < timeBytes:
