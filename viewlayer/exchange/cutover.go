@@ -124,29 +124,30 @@ func reachBoth(a, b string) string {
 // that selectors match, and that headers match unless they contradict each other.
 func (r *Router) findOverlap(topics []*topic.Topic) string {
 	type route struct {
-		keys keyPattern
-		to   *topic.Topic
+		keys    keyPattern
+		headers []path
+		to      *topic.Topic
 	}
 	s, earlier := detourSearch{graph: r.graphOf(topics[0].Namespace)}, map[*exchange][]route{}
 	for _, t := range topics {
+		headers := s.requiredHeaders(t)
 		entrances, _ := s.entrances(t, nil)
 		for _, e := range slices.DeleteFunc(entrances, func(e entrance) bool { return !e.byContent }) {
 			for _, other := range earlier[e.exchange] {
-				if other.to != t && s.step() && other.keys.overlaps(e.keys) && !s.headersSeparate(other.to, t) {
+				if other.to != t && s.step() && other.keys.overlaps(e.keys) && !s.headersSeparate(other.headers, headers) {
 					return describeMessages(e.exchange.Name, e.keys.narrow(other.keys), reachBoth(other.to.Name, t.Name))
 				}
 			}
-			earlier[e.exchange] = append(earlier[e.exchange], route{e.keys, t})
+			earlier[e.exchange] = append(earlier[e.exchange], route{e.keys, headers, t})
 		}
 	}
 	return ""
 }
 
-// headersSeparate reports whether no headers can match the bindings of both topics.
-func (s *detourSearch) headersSeparate(a, b *topic.Topic) bool {
-	ofB := s.requiredHeaders(b)
-	for _, p := range s.requiredHeaders(a) {
-		if slices.ContainsFunc(ofB, func(other path) bool { return s.step() && !contradict(p, other) }) {
+// headersSeparate reports whether no headers can match a path of both lists.
+func (s *detourSearch) headersSeparate(a, b []path) bool {
+	for _, p := range a {
+		if slices.ContainsFunc(b, func(other path) bool { return s.step() && !contradict(p, other) }) {
 			return false
 		}
 	}
