@@ -181,3 +181,33 @@ func TestBlockedPublishesOutliveTheirConnectionUnlessTheyAwaitConfirms(t *testin
 		})
 	}
 }
+
+func TestAnAckFreesItsDeduplicationIDWhilePublishingIsBlocked(t *testing.T) {
+	t.Parallel()
+	withTimedQueue(t, client.Table{"x-message-deduplication": true}, func(q timedQueue) {
+		send := func(id, body string) {
+			q.check(q.Publish("", "q", false, false, client.Publishing{Headers: client.Table{"x-deduplication-header": id}, Body: []byte(body)}))
+		}
+		q.declareWith("results", nil)
+		send("a", "job")
+		send("b", "other job")
+		job := q.expectGet("job", 1)
+		free := q.b.fillDisk()
+		defer free()
+		for _, result := range []string{wholeSegment(), "shares its commit with the retry"} {
+			q.check(q.Publish("", "results", false, false, client.Publishing{Body: []byte(result)}))
+			q.sweepAfter(time.Second)
+		}
+		q.check(job.Ack(false))
+		send("a", "retry")
+		send("a", "duplicate of the retry")
+		send("b", "duplicate of the other job")
+		q.sweepAfter(time.Second)
+		if out := q.b.queues.Stats().Out; out != 1 {
+			q.t.Fatalf("%d messages are unsettled, so the ack was not held", out)
+		}
+		free()
+		q.expectGet("other job", 1)
+		q.expectGet("retry", 0)
+	})
+}

@@ -48,7 +48,6 @@ type connection struct {
 	last      *session            // the session of the last frame
 	hasOwn    bool                // the connection has declared an exclusive queue
 	declared  queue.DeclaredTopics
-	freedIDs  amqpconn.FreedIDs
 	trusts    bool        // the client has sent a pre-settled message
 	uncertain *wire.Error // why the client's outcomes may not be on disk
 

@@ -25,7 +25,7 @@ func (c *connection) settledPast(uploads bool) error {
 // beforePublish keeps a message from overtaking the session's earlier requeues, or the outcome on
 // any session that frees its deduplication id.
 func (s *session) beforePublish(to *exchange.Route) {
-	s.c.freedIDs.Await(to, func() bool {
+	s.c.FreedIDs.Await(to, func() bool {
 		areOrdered := true
 		for _, other := range s.c.sessions {
 			areOrdered = other.barrier.Await() == nil && other.awaitOutcomes() && areOrdered
@@ -50,7 +50,7 @@ func (s *session) noteOutcome(how outcome, entries []unsettled) {
 		if how.kind == requeued {
 			s.requeues.Note(entries[i].lease)
 		} else {
-			s.c.freedIDs.Note(entries[i].lease)
+			s.c.FreedIDs.Note(entries[i].lease)
 		}
 	}
 }

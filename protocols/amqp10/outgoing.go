@@ -109,7 +109,7 @@ func (s *session) appendFrames(b []byte, t *transmission) (_ []byte, done bool) 
 	}
 	if done && t.settled && t.lease != (queue.Lease{}) {
 		o.written = append(o.written, t.entry())
-		s.c.freedIDs.Note(t.lease) // before the client can see the message
+		s.c.FreedIDs.Note(t.lease) // before the client can see the message
 	}
 	return b, done
 }

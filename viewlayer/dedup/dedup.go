@@ -97,7 +97,8 @@ func (e entry) encode() []byte { return numbers(e.until, int64(e.shard), e.offse
 // for queues that delete settled records.
 type Settled func(ctx context.Context, queue topic.ID, sh logstore.Shard, offset int64) (bool, error)
 
-// Settles reports whether the transaction that is being checked settles a message.
+// Settles reports whether the publisher has settled a message in the transaction that is being
+// checked, or in one that is not committed yet.
 type Settles func(sh logstore.Shard, offset int64) bool
 
 func queueOf(key string) (id topic.ID) {

@@ -35,18 +35,14 @@ func (h *Holder) CommitWith(ctx context.Context, settled, discarded []Lease, ann
 
 func (h *Holder) commitPlan(ctx context.Context, leases []Lease, how *settlement, published *publish.WriteBatch, plan publish.Plan) error {
 	plan.Txn.Wait = logstore.Relaxed // settleWith waits for the disk
-	type place struct {
-		shard  logstore.Shard
-		offset int64
-	}
-	places := sync.OnceValue(func() map[place]bool {
-		all := make(map[place]bool, len(leases))
+	places := sync.OnceValue(func() map[Place]bool {
+		all := make(map[Place]bool, len(leases))
 		for _, l := range leases {
-			all[place{l.c.shard, l.Offset()}] = true
+			all[l.Place()] = true
 		}
 		return all
 	})
-	plan.Settles = func(sh logstore.Shard, offset int64) bool { return places()[place{sh, offset}] }
+	plan.Settles = func(sh logstore.Shard, offset int64) bool { return places()[Place{sh, offset}] }
 	plan.Commit = func(messages logstore.Txn) error {
 		messages.FreesSpace = published.Len() == 0
 		return h.settleWith(ctx, leases, how, messages)

@@ -12,6 +12,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore/budget"
 	"github.com/polylog-broker/polylog/logstore/direct"
 	"github.com/polylog-broker/polylog/logstore/timing"
+	"github.com/polylog-broker/polylog/viewlayer/dedup"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/publish"
@@ -56,12 +57,13 @@ type committer[T any] struct {
 	committing int             // the part of storing that is being committed
 
 	onOutage func(cause error) <-chan struct{} // for Txn.OnOutage; a field, so that commits do not allocate it
+	isFreed  dedup.Settles                     // likewise
 }
 
 func (p *committer[T]) init(c *Conn, client Client[T], o PublisherOptions) {
 	p.c, p.client, p.o, p.done = c, client, o, make(chan struct{})
 	p.work.L, p.idle.L = &p.mu, &p.mu
-	p.onOutage = p.awaitMajority
+	p.onOutage, p.isFreed = p.awaitMajority, c.FreedIDs.isFreed
 	p.storing = c.o.Store.Memory().Account(budget.Incoming, nil)
 	p.keeping = c.o.Store.Memory().Account(budget.Spare, nil)
 }

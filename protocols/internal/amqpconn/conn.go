@@ -86,6 +86,8 @@ type Conn struct {
 	Listed stream.Client
 	// Arrived is when the last bytes of the current frame were read from the socket.
 	Arrived timing.Instant
+	// FreedIDs orders the client's publishes behind the settlements that free deduplication ids.
+	FreedIDs FreedIDs
 
 	// Meter is set by the reader once the vhost is open.
 	Meter     *quota.Meter
