@@ -153,6 +153,8 @@ func (s *sweep) load() (stored []byte, err error) {
 // FirstRetained returns the first offset that retention keeps in a partition of a queue, and
 // removes nothing. Only the records below end are subject to retention and count towards
 // retention.bytes. It notes arrivals as SweepRetention does, so it must be called as regularly.
+// Under until-read, a record's age counts from when end passed it. Otherwise a fast worker would
+// take an old backlog from the queue's readers.
 func (c *Catalog) FirstRetained(ctx context.Context, t *Topic, part int, end int64, d Defaults) (int64, error) {
 	s := sweep{catalog: c, topic: t, shard: t.Shards[part], defaults: d}
 	stored, err := s.load()
@@ -162,9 +164,19 @@ func (c *Catalog) FirstRetained(ctx context.Context, t *Topic, part int, end int
 	first := s.first
 	if s.first >= s.next || !t.Deletes() {
 		s.progress = progress{}
-	} else if keep := s.limits(); s.first < end {
+	} else {
+		fromSettlement := t.IsQueue() && t.AckPolicy == UntilRead
+		if fromSettlement {
+			s.next = end
+		}
+		keep := s.limits()
 		keep.End = end
-		first, err = c.store.FirstKept(ctx, s.shard, keep)
+		if fromSettlement {
+			keep.Before = 0
+		}
+		if s.first < end {
+			first, err = c.store.FirstKept(ctx, s.shard, keep)
+		}
 	}
 	if err == nil {
 		if err = s.save(ctx, stored); errtype.Is[*logstore.DiskFullError](err) {

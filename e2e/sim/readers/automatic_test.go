@@ -266,6 +266,31 @@ func TestReadersWithoutAPositionGiveWayToPublishers(t *testing.T) {
 	}
 }
 
+func TestAQueueThatIsTooSmallToFreeSpaceKeepsItsRecords(t *testing.T) {
+	s := startShop(t, append(queuesOf(automatic), "large")...)
+	small, offline := queuesOf(automatic)[0], mqttSession(t, s.broker, automatic, "offline")
+	offline.poll()
+	offline.close()
+	s.work(small, 3, 1)
+	s.commit("audit", "large", 0)
+	s.says(quota)
+	s.workSlowly("large", quotaHolds*7/8)
+	s.expectRecords(small, 3)
+}
+
+func TestAFastWorkerDoesNotTakeAnOldBacklogFromAReader(t *testing.T) {
+	s := startShopWith(t, []string{"--set", "retention.interval=10s"}, "orders")
+	s.says("topic set orders retention.ms=300000")
+	s.commit("audit", "orders", 0)
+	client.NewConfirmer(t, s.ch).Sends("", "orders", amqp.Publishing{}, true)
+	time.Sleep(6 * time.Minute)
+	client.Must(t, client.Get(t, s.ch, "orders").Ack(false))
+	time.Sleep(4 * time.Minute)
+	s.expectRecords("orders", 1)
+	time.Sleep(2 * time.Minute)
+	s.expectRecords("orders", 0)
+}
+
 func TestACommittedGroupBlocksPublishersAndLosesNothing(t *testing.T) {
 	s := startShop(t, "orders")
 	s.commit("audit", "orders", 0)
