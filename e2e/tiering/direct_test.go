@@ -329,7 +329,11 @@ func TestALostPackIsAnErrorUntilItIsGivenUp(t *testing.T) {
 	sent = append(sent[:at], writeDirect(t, b, publish)...)
 	admin.CommandSays(t, b, "topic show jobs", 0, "KiB in packs")
 	admin.LoginSays(t, b, "tier status", 0, "KiB in packs")
-	admin.CommandSays(t, b, "backup "+t.TempDir(), 0, "are only in the bucket")
+	backup := t.TempDir()
+	admin.CommandSays(t, b, "backup "+backup, 0, "are only in the bucket")
+	if out, _ := admin.RunCommand(t, harness.Command{Args: []string{"restore", "-data", t.TempDir(), backup}}); !strings.Contains(out, "polylog tier check") {
+		t.Errorf("the restore does not say that the bucket may lack records: %s", out)
+	}
 	admin.LoginSays(t, b, "tier snapshot", 0)
 	must(t, errors.Join(b.Stop(), os.Remove(lost)))
 	admin.CheckLog(t, b)

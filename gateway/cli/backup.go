@@ -72,7 +72,7 @@ func runBackup(ctx context.Context, env Env, args []string) int {
 		return env.Failed(fmt.Errorf("the backup in %s is usable, but may lack confirmed messages (%s): back up another node", dir, stale))
 	}
 	fmt.Fprintf(env.Stdout, "the backup in %s is complete and verified\n", dir)
-	if slices.ContainsFunc(report.Notes, func(note string) bool { return strings.Contains(note, "in the bucket") }) {
+	if hasRecordsInBucket(report.Notes) {
 		fmt.Fprintln(env.Stdout, "Some of its records are only in the bucket, which keeps them for at least tier.keep.")
 	}
 	return ExitOK
@@ -108,4 +108,8 @@ type watchedReader struct {
 func (r watchedReader) Read(p []byte) (int, error) {
 	r.silence.Reset(server.BackupStall)
 	return r.from.Read(p)
+}
+
+func hasRecordsInBucket(notes []string) bool {
+	return slices.ContainsFunc(notes, func(note string) bool { return strings.Contains(note, "in the bucket") })
 }

@@ -100,7 +100,8 @@ func restoreBackup(ctx context.Context, env Env, backup, dir string, effects *re
 	if err != nil {
 		return fmt.Errorf("%w; empty %s, and run the command again", err, dir)
 	}
-	switch report, err := (&logCheck{env: env, dir: dir}).check(ctx); {
+	report, err := (&logCheck{env: env, dir: dir}).check(ctx)
+	switch {
 	case err != nil:
 		return fmt.Errorf("%w; empty %s, and run the command again", err, dir)
 	case !report.OK():
@@ -114,6 +115,9 @@ func restoreBackup(ctx context.Context, env Env, backup, dir string, effects *re
 		return fmt.Errorf("%w; empty %s, and run the command again", err, dir)
 	}
 	fmt.Fprintf(env.Stdout, "%s has the backup, and is verified.\nNext: %s.\n", dir, start)
+	if hasRecordsInBucket(report.Notes) {
+		fmt.Fprintln(env.Stdout, "WARNING: some records are only in the bucket, which may have deleted them since. After the start, run 'polylog tier check'.")
+	}
 	effects.print(ctx, env.Stdout, dir, taken)
 	return nil
 }
