@@ -152,9 +152,9 @@ func (s *sweep) load() (stored []byte, err error) {
 
 // FirstRetained returns the first offset that retention keeps in a partition of a queue, and
 // removes nothing. Only the records below end are subject to retention and count towards
-// retention.bytes. It notes arrivals as SweepRetention does, so it must be called as regularly.
-// Under until-read, a record's age counts from when end passed it. Otherwise a fast worker would
-// take an old backlog from the queue's readers.
+// retention.bytes. A record arrives when end passes it, so call this as often as SweepRetention.
+// Timestamps do not count under until-read, or a fast worker would take an old backlog from the
+// queue's readers.
 func (c *Catalog) FirstRetained(ctx context.Context, t *Topic, part int, end int64, d Defaults) (int64, error) {
 	s := sweep{catalog: c, topic: t, shard: t.Shards[part], defaults: d}
 	stored, err := s.load()
@@ -165,13 +165,10 @@ func (c *Catalog) FirstRetained(ctx context.Context, t *Topic, part int, end int
 	if s.first >= s.next || !t.Deletes() {
 		s.progress = progress{}
 	} else {
-		fromSettlement := t.IsQueue() && t.AckPolicy == UntilRead
-		if fromSettlement {
-			s.next = end
-		}
+		s.next = end
 		keep := s.limits()
 		keep.End = end
-		if fromSettlement {
+		if t.IsQueue() && t.AckPolicy == UntilRead {
 			keep.Before = 0
 		}
 		if s.first < end {

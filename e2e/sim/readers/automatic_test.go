@@ -280,10 +280,11 @@ func TestAQueueThatIsTooSmallToFreeSpaceKeepsItsRecords(t *testing.T) {
 
 func TestAFastWorkerDoesNotTakeAnOldBacklogFromAReader(t *testing.T) {
 	s := startShopWith(t, []string{"--set", "retention.interval=10s"}, "orders")
-	s.says("topic set orders retention.ms=300000")
+	s.says("topic set orders retention.ms=300000 ack.policy=retain")
 	s.commit("audit", "orders", 0)
 	client.NewConfirmer(t, s.ch).Sends("", "orders", amqp.Publishing{}, true)
 	time.Sleep(6 * time.Minute)
+	s.says("topic set orders ack.policy=until-read")
 	client.Must(t, client.Get(t, s.ch, "orders").Ack(false))
 	time.Sleep(4 * time.Minute)
 	s.expectRecords("orders", 1)
