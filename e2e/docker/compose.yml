@@ -10,7 +10,7 @@ services:
       KAFKA_NUM_PARTITIONS: 6
       KAFKA_PROCESS_ROLES: broker,controller
     ports: ["127.0.0.1:5672:5672", "127.0.0.1:29092:29092", "127.0.0.1:15672:15672"]
-    volumes: ["messages:/data", "old:/var/lib/rabbitmq", "./compose.yml:/etc/rabbitmq/advanced.config:ro"]
+    volumes: ["messages:/data", "old:/var/lib/rabbitmq", "./advanced.config:/etc/rabbitmq/advanced.config:ro"]
     healthcheck:
       test: [CMD, rabbitmq-diagnostics, -q, ping]
       interval: 1s

@@ -109,7 +109,7 @@ func TestRealRabbitMQMovesIntoAClusterWithOddObjects(t *testing.T) {
 
 func TestRealKafkaMovesIntoAClusterWithOddObjects(t *testing.T) {
 	peer := startPeer(t, harness.LaunchKafka, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
-	nodes := harness.StartCluster(t, harness.ClusterOptions{}).Nodes
+	nodes := harness.StartCluster(t, harness.ClusterOptions{Env: harness.AnonymousLocal()}).Nodes // it imports ACLs
 	b, there, here := nodes[1], newKafkaBroker(t, peer.Address), newKafkaBroker(t, nodes[2].Kafka)
 	for _, name := range []string{"amq.events", "__claims", "orders", "huge"} {
 		there.create(name, 1, "max.message.bytes=60000000")
