@@ -259,6 +259,7 @@ func TestAnMQTTSessionGetsWhatIsPublishedAtTheSource(t *testing.T) {
 	stop := j.join("")
 	j.here.work("billing")
 	wantSuback(t, device, "plant/+/temp", granted)
+	wantSuback(t, device, "$things/#", granted)
 	j.mayMove("-topic mqtt.from-amqp -wait 1m", 0)
 	publish := func(ch *amqp.Channel, key string, n int) {
 		client.NewConfirmer(t, ch).Sends("amq.topic", key, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: []byte(strconv.Itoa(n))}, true)
@@ -274,38 +275,20 @@ func TestAnMQTTSessionGetsWhatIsPublishedAtTheSource(t *testing.T) {
 	expect("plant/a/temp", 1)
 	publish(j.here.channel(), "plant.b.temp", 2)
 	expect("plant/b/temp", 2)
+	publish(ch, "$things.a", 4)
+	expect("$things/a", 4)
 
 	stop()
 	publish(ch, "v1/0.alarm", 3)
 	defer j.join("")()
 	expect("v1.0/alarm", 3)
 
-	// RabbitMQ gives this key to an MQTT publisher's "v1.0/alarm", and to "v1/0/alarm".
-	publish(ch, "v1.0.alarm", 4)
-	expect("v1.0/alarm", 4)
+	// RabbitMQ would change the dot in the topic of an MQTT publisher.
+	j.awaitProblems("import-loss", 0)
+	client.ConnectPaho(t, j.source, &paho.Connect{ClientID: "sensor", Username: "shop:mover", UsernameFlag: true, Password: []byte(sourcePassword), PasswordFlag: true})
+	j.statusShows("subscriptions with a dot may have MISSED")
 
-	_, err := device.Unsubscribe(t.Context(), &paho.Unsubscribe{Topics: []string{"plant/+/temp", "v1.0/#"}})
+	_, err := device.Unsubscribe(t.Context(), &paho.Unsubscribe{Topics: []string{"plant/+/temp", "v1.0/#", "$things/#"}})
 	must(t, err)
 	j.there.awaitQueues(false, "polylog.to.topic.mqtt.from-amqp")
-}
-
-func TestADotInAFilterDoesNotGetAroundAPermission(t *testing.T) {
-	j := withBoundTopic(t, nil, "")
-	defer j.join("")()
-	j.here.put("users/john.doe", `{"password":"`+sourcePassword+`","tags":""}`)
-	j.inShop(`permission set john.doe .* .* .*`, 0)
-	j.inShop(`permission set-topic john.doe amq.topic ^$ ^({username}[.]|secret/)`, 0)
-	device := client.ConnectPaho(t, j.b, &paho.Connect{
-		ClientID: "john", Username: "shop:john.doe", UsernameFlag: true, Password: []byte(sourcePassword), PasswordFlag: true,
-	})
-	wantSuback(t, device, "secret.plans/#", granted)
-	wantSuback(t, device, "john.doe/#", granted)
-	j.mayMove("-topic mqtt.from-amqp -wait 1m", 0)
-	confirmer := client.NewConfirmer(t, j.there.channel())
-	for _, key := range []string{"secret.plans.a", "john.doe.inbox"} {
-		confirmer.Sends("amq.topic", key, amqp.Publishing{DeliveryMode: amqp.Persistent}, true)
-	}
-	if m := client.Arrival(t, device.Messages); m.Topic != "john.doe/inbox" {
-		t.Errorf("the first message has the topic %s", m.Topic)
-	}
 }

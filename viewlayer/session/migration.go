@@ -1,12 +1,17 @@
 package session
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/polylog-broker/polylog/viewlayer/access"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
-// During a migration from RabbitMQ, the importer cannot relay the messages that a queue's workers
-// consume there (topic/bypass.go), so the queue's subscribers would miss them.
+// During a migration from RabbitMQ, subscribers need the messages that are published there. The
+// importer relays those of amq.topic. It cannot relay those that a queue's workers consume there
+// (topic/bypass.go).
 
 // readsQueue reports whether a filter asks for a queue's messages. A leading wildcard, or the name
 // of a queue that is bound to amq.topic, asks for that exchange's messages, as it does at RabbitMQ.
@@ -35,4 +40,35 @@ func (v *View) ReadsQueue(t *topic.Topic) (bool, error) {
 		}
 	}
 	return false, nil
+}
+
+// relayedFiltersMax bounds the bindings that the importer keeps at the source for subscribers.
+const relayedFiltersMax = 1000
+
+// RelayKeys returns binding keys for amq.topic that match at least what the sessions of a namespace
+// subscribe to. Such messages belong in message.BridgeTopic.
+func (v *View) RelayKeys(namespace string) (keys []string) {
+	prefix := filterPrefix + scoped(namespace, "")
+	for from := prefix; ; {
+		stored, _, _ := v.store.Seek(from)
+		rest, found := strings.CutPrefix(stored, prefix)
+		if !found {
+			slices.Sort(keys)
+			return slices.Compact(keys)
+		}
+		pattern, _, _ := strings.Cut(rest, "\x00")
+		if len(keys) == relayedFiltersMax || len(pattern) > topic.AMQPNameMax {
+			return []string{"#"}
+		}
+		if !strings.HasPrefix(pattern, "$SYS/") { // each broker has its own system topics
+			keys = append(keys, strings.ReplaceAll(string(message.AppendSwapped(nil, []byte(pattern))), "+", "*"))
+		}
+		from = prefix + pattern + "\x01" // after the filter's other subscribers
+	}
+}
+
+// CreateBridge creates message.BridgeTopic, unless it exists.
+func (v *View) CreateBridge(namespace string) error {
+	_, err := v.findOrCreate(namespace, []byte(message.BridgeTopic))
+	return err
 }

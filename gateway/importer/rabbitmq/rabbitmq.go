@@ -139,7 +139,7 @@ func (r *RabbitMQ) Run(ctx context.Context) (importer.Summary, error) {
 	if err := r.findNodes(ctx); err != nil {
 		return nil, err
 	}
-	if err := r.checkRetained(ctx); err != nil {
+	if err := r.checkMQTT(ctx); err != nil {
 		return nil, err
 	}
 	if r.source.HasNoStatistics {

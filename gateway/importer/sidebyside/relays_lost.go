@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/migration/importapi"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
 // An application that recreates an exchange at the source binds its own queues again, but not the
@@ -68,5 +71,21 @@ func (v *vhost) warnOfLostBindings(lost []change) {
 		topic, _ := topicOfRelay(c.binding.Destination)
 		v.Warn(fmt.Sprintf("topic '%s' may have LOST messages, because the source lost the %s; "+
 			"do not recreate exchanges during a migration", topic, c.name(v.name)))
+	}
+}
+
+const dottedLoss = "RabbitMQ turns the dots in its MQTT clients' topics into levels, so subscriptions with a dot may have MISSED messages"
+
+// noteDottedFilters records a loss while the source has MQTT clients, and a subscription here has a
+// dot, which is a slash in its binding key. Restoring the dots from the filters would be a guess,
+// and would show messages to subscribers who may not read them. The caller holds the lock.
+func (s *session) noteDottedFilters(clients []importapi.Client) {
+	q := s.relays[relayPrefix+message.BridgeTopic]
+	isDotted := func(b importapi.Binding) bool {
+		return b.Destination == message.BridgeTopic && strings.Contains(b.Key, "/")
+	}
+	if q != nil && s.views[here] != nil && slices.ContainsFunc(s.views[here].bindings, isDotted) &&
+		slices.ContainsFunc(clients, func(c importapi.Client) bool { return c.IsMQTT }) {
+		q.noteLoss(dottedLoss)
 	}
 }

@@ -49,6 +49,7 @@ func (s *session) report(sourceID string) {
 			}
 			s.mu.Lock()
 			s.noteUsers(clients, began)
+			s.noteDottedFilters(clients)
 			s.deserted = time.Time{}
 			if err != nil || len(now) > 0 {
 				visited = began
@@ -140,7 +141,10 @@ func (v *vhost) clients(ctx context.Context) ([]importapi.Client, error) {
 			host, _, _ = net.SplitHostPort(from) // a direct connection has no host
 		}
 		if name != source.Dialer.Name {
-			counts[importapi.Client{Name: cut(cmp.Or(name, product)), User: cut(c.User), Host: host, ByCertificate: c.isByCertificate()}]++
+			counts[importapi.Client{
+				Name: cut(cmp.Or(name, product)), User: cut(c.User), Host: host,
+				ByCertificate: c.isByCertificate(), IsMQTT: strings.Contains(c.Protocol, "MQTT"),
+			}]++
 		}
 	}
 	var clients []importapi.Client

@@ -100,11 +100,8 @@ func (c *call) importMessages() (any, error) {
 		messages, places = c.selectFor(t, messages)
 	}
 	answer.Messages, err = publish.ImportToQueue(c.Ctx, c.Store, gate, t, [16]byte(in.Token), messages, now)
-	if n := min(answer.Messages, len(messages)); selects {
-		answer.Messages = places[n]
-		if n > 0 && places[n] == places[0] { // the copies of one message do not fit, and never will
-			answer.Messages++
-		}
+	if selects {
+		answer.Messages = places[min(answer.Messages, len(messages))]
 	}
 	if err == nil && in.Taken {
 		answer.Oversized = slices.ContainsFunc(messages, func(m message.Published) bool { return len(m.Body) > c.MessageMax })
@@ -114,20 +111,13 @@ func (c *call) importMessages() (any, error) {
 }
 
 // selectFor returns the messages that pass the selectors of a queue's or topic's bindings, which
-// the source ignores. A message for MQTT subscribers is selected once for each key that they need.
-// places holds each selected message's original index, followed by the total number of messages.
+// the source ignores. places holds each selected message's original index, followed by the total
+// number of messages.
 func (c *call) selectFor(t *topic.Topic, all []message.Published) (selected []message.Published, places []int) {
 	selects := c.Router.Selecting(t)
-	for i, m := range all {
-		if !selects(&all[i]) {
-			continue
-		}
-		keys := [][]byte{m.RoutingKey}
-		if t.Name == message.BridgeTopic && string(m.Exchange) == message.TopicExchange {
-			keys = c.Sessions.RelayedKeys(c.Vhost, m.RoutingKey)
-		}
-		for _, m.RoutingKey = range keys {
-			selected, places = append(selected, m), append(places, i)
+	for i := range all {
+		if selects(&all[i]) {
+			selected, places = append(selected, all[i]), append(places, i)
 		}
 	}
 	return selected, append(places, len(all))

@@ -28,7 +28,7 @@ func TestAnImportDoesNotFinishWhileTheSourceMayHoldRetainedMessages(t *testing.T
 		"no MQTT":    {"amqp", 503, finish, "<nil>"},
 		"no check":   {"amqp", 404, finish, "<nil>"},
 		"no answer":  {"amqp", 502, finish, "nothing was finished: cannot check"},
-		"follow":     {"mqtt", 503, func(r *RabbitMQ) { r.Follow = true }, retainedAdvice + "<nil>"},
+		"follow":     {"mqtt", 503, func(r *RabbitMQ) { r.Follow = true }, retainedAdvice + dottedAdvice + "<nil>"},
 		"ignored":    {"mqtt", 503, func(r *RabbitMQ) { r.Finish, r.IgnoresRetained = true, true }, "<nil>"},
 		"a rollback": {"mqtt", 503, func(r *RabbitMQ) { r.Finish, r.There = true, regexp.MustCompile(".*") }, "<nil>"},
 	} {
@@ -41,7 +41,7 @@ func TestAnImportDoesNotFinishWhileTheSourceMayHoldRetainedMessages(t *testing.T
 		r := &RabbitMQ{Job: &importer.Job{Warn: func(line string) { warnings += line }}}
 		r.Management = &url.URL{Scheme: "http", Host: source.Listener.Addr().String()}
 		c.flags(r)
-		err := r.checkRetained(t.Context())
+		err := r.checkMQTT(t.Context())
 		source.Close()
 		if got := warnings + fmt.Sprint(err); !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s: got %q, not %q", name, got, c.want)
