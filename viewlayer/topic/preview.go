@@ -26,10 +26,10 @@ func (c *Catalog) PreviewRetention(ctx context.Context, t *Topic, part int, curs
 	if _, err := s.load(); err != nil || !t.Deletes() {
 		return 0, err
 	}
-	keep, end := s.limits(), partition.Held(c.store, s.shard)
 	if t.IsQueue() {
-		keep.End, end = cursor, cursor
+		first, err := c.store.FirstKept(ctx, s.shard, s.limitsBelow(cursor))
+		return min(first, cursor), err
 	}
-	first, err := c.store.FirstKept(ctx, s.shard, keep)
-	return min(first, end), err
+	first, err := c.store.FirstKept(ctx, s.shard, s.limits())
+	return min(first, partition.Held(c.store, s.shard)), err
 }

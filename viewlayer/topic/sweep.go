@@ -152,9 +152,7 @@ func (s *sweep) load() (stored []byte, err error) {
 
 // FirstRetained returns the first offset that retention keeps in a partition of a queue, and
 // removes nothing. Only the records below end are subject to retention and count towards
-// retention.bytes. A record arrives when end passes it, so call this as often as SweepRetention.
-// Timestamps do not count under until-read, or a fast worker would take an old backlog from the
-// queue's readers.
+// retention.bytes. It notes arrivals as SweepRetention does, so it must be called as regularly.
 func (c *Catalog) FirstRetained(ctx context.Context, t *Topic, part int, end int64, d Defaults) (int64, error) {
 	s := sweep{catalog: c, topic: t, shard: t.Shards[part], defaults: d}
 	stored, err := s.load()
@@ -164,16 +162,8 @@ func (c *Catalog) FirstRetained(ctx context.Context, t *Topic, part int, end int
 	first := s.first
 	if s.first >= s.next || !t.Deletes() {
 		s.progress = progress{}
-	} else {
-		s.next = end
-		keep := s.limits()
-		keep.End = end
-		if t.IsQueue() && t.AckPolicy == UntilRead {
-			keep.Before = 0
-		}
-		if s.first < end {
-			first, err = c.store.FirstKept(ctx, s.shard, keep)
-		}
+	} else if keep := s.limitsBelow(end); s.first < end {
+		first, err = c.store.FirstKept(ctx, s.shard, keep)
 	}
 	if err == nil {
 		if err = s.save(ctx, stored); errtype.Is[*logstore.DiskFullError](err) {
@@ -193,6 +183,19 @@ func (s *sweep) limits() (keep logstore.Retention) {
 	}
 	if n >= 0 {
 		keep.MaxBytes = max(n, 1)
+	}
+	return keep
+}
+
+// limitsBelow is like limits for a queue, whose records arrive when its cursor passes them.
+// Timestamps do not count under until-read, or a fast worker would take an old backlog from the
+// queue's readers.
+func (s *sweep) limitsBelow(cursor int64) logstore.Retention {
+	s.next = cursor
+	keep := s.limits()
+	keep.End = cursor
+	if s.topic.IsQueue() && s.topic.AckPolicy == UntilRead {
+		keep.Before = 0
 	}
 	return keep
 }
