@@ -98,6 +98,10 @@ func (m *mockCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, `[{"Raft State":"noproc"},{"Raft State":"pre_vote"},{"Raft State":"noproc"}]`)
 		return
 	}
+	if slices.Contains(path, "protocol-listener") { // like RabbitMQ without plugins
+		w.WriteHeader(http.StatusServiceUnavailable)
+		return
+	}
 	out := r.Clone(r.Context())
 	out.URL.Scheme, out.URL.Host, out.Host, out.RequestURI = "http", m.http, m.http, ""
 	out.Header.Del("Accept-Encoding")
