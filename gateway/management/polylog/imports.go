@@ -45,15 +45,13 @@ func importRoutes(with binder) []api.Route {
 	}
 }
 
-// importRoute returns a route that responds once its changes are durable. Status 412 means that the
-// caller's view of the state is stale, so the caller can reload it and continue.
+// importRoute returns a route of the importers. Status 412 means that the caller's view of the
+// state is stale, so the caller can reload it and continue.
 func importRoute(with binder, name string, serve action) api.Route {
 	return api.Route{
 		Method: post, Path: "polylog/imports/{vhost}/" + name, Tag: admin, BodyMax: importapi.BodyMax, IsData: true, Long: true, Enters: true,
 		Serve: with(func(c *call) (answer any, err error) {
-			if answer, err = serve(c); err == nil && !c.Parameters.IsDryRun() {
-				err = c.Store.AwaitDurable(c.Ctx)
-			}
+			answer, err = serve(c)
 			switch {
 			case errors.Is(err, logstore.ErrConflict):
 				err = httpcall.Refuse(http.StatusPreconditionFailed, "%v", err)

@@ -164,3 +164,12 @@ func TestGlobalParametersListTheClusterIDAndTags(t *testing.T) {
 	f.want(204, "PUT global-parameters/cluster_tags", `{"value":{"zone":"a","rack":9007199254740993}}`)
 	f.want(200, "GET overview?columns=cluster_tags.rack", ``, `"cluster_tags":{"rack":9007199254740993}`)
 }
+
+func TestARepeatedChangeFailsIfTheLogCannotMakeItDurable(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	const request, body = "PUT vhost-limits/%2F/max-queues", `{"value":10}`
+	f.want(204, request, body)
+	f.check(f.Store.Close())
+	f.want(503, request, body)
+}

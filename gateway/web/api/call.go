@@ -220,9 +220,13 @@ func (b *Broker) Command(ctx context.Context, caller httpcall.Caller, rt *Route,
 }
 
 // run serves a route. A read fails if it omitted objects because an external backend could not
-// decide on them.
+// decide on them. A write succeeds only once the log is durable, because it may have skipped a
+// change that an earlier request has made only in memory.
 func (c *Call) run(rt *Route) (any, error) {
 	answer, err := rt.Serve(c)
+	if err == nil && rt.Method != http.MethodGet && !rt.Local {
+		err = c.Store.AwaitDurable(c.Ctx)
+	}
 	if undecided := c.Caller.Identity.External.Undecided(); undecided != nil && rt.Method == http.MethodGet {
 		return nil, WithOwnStatus(undecided)
 	}
