@@ -14,22 +14,26 @@ const retainedAdvice = "the source serves MQTT, and its retained messages are NO
 	"pass -ignore-retained with -finish, and keep the source running until you have published them again here; " +
 	"`polylog import mosquitto mqtt://VHOST%3AUSER@HOST -vhost VHOST -filter TOPIC` copies one topic that has no dot or wildcard"
 
-const dottedAdvice = "unlike the source, Polylog keeps the dots in MQTT topics, so 'v1.0/a' has the routing key 'v1/0.a'; " +
-	"change such bindings, AMQP publishers and topic permissions, and move the MQTT clients of such topics together"
+const routingAdvice = "unlike the source, Polylog keeps the dots in MQTT topics, so 'v1.0/a' has the routing key 'v1/0.a', " +
+	"and always routes them through amq.topic, even if the source sets mqtt.exchange; " +
+	"change the affected bindings, AMQP publishers and topic permissions, and move the affected MQTT clients together"
 
 // checkMQTT warns of what changes for the source's MQTT clients. It refuses to finish while the
 // source may hold retained messages, because success tells the operator to shut the source down.
 func (r *RabbitMQ) checkMQTT(ctx context.Context) error {
-	if r.IgnoresRetained || r.source.Product == polylog || r.Finish && r.There != nil {
+	if r.source.Product == polylog || r.Finish && r.There != nil {
 		return nil
 	}
 	isServed, err := r.servesMQTT(ctx)
+	if isServed {
+		r.WarnOnce(routingAdvice)
+	}
 	switch {
+	case r.IgnoresRetained:
 	case isServed && r.Finish:
 		return errors.New("nothing was finished: " + retainedAdvice)
 	case isServed:
 		r.WarnOnce("%s", retainedAdvice)
-		r.WarnOnce(dottedAdvice)
 	case err != nil && r.Finish:
 		return fmt.Errorf("nothing was finished: cannot check whether the source serves MQTT: %w; -ignore-retained skips the check", err)
 	}
