@@ -16,8 +16,8 @@ const largestListed = 10
 func (c *checker) measure() error {
 	r := c.report
 	r.Shards, r.Keys, r.KeyBytes = c.st.Shards.Count, c.st.KV.Map.Len(), c.st.KV.Bytes
-	if n := c.st.remoteRecords(); n > 0 {
-		r.note("%d live records are in the bucket, which was not read", n)
+	if r.BucketRecords = c.st.remoteRecords(); r.BucketRecords > 0 {
+		r.note("%d live records are in the bucket, which was not read", r.BucketRecords)
 	}
 	localStarts := c.st.localStarts()
 	for _, g := range c.sealed {

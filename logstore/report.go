@@ -36,6 +36,8 @@ type Report struct {
 	LiveBytes   int64         `json:"live_bytes"`
 	DeadBytes   int64         `json:"dead_bytes"`
 	Largest     []ShardReport `json:"largest"` // the shards with the most live records, most first
+	// BucketRecords counts the live records that are only in the bucket.
+	BucketRecords int64 `json:"bucket_records"`
 
 	// Notes are findings that may be of interest, and are not damage.
 	Notes []string `json:"notes"`

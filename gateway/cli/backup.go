@@ -7,8 +7,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/server"
@@ -72,7 +70,7 @@ func runBackup(ctx context.Context, env Env, args []string) int {
 		return env.Failed(fmt.Errorf("the backup in %s is usable, but may lack confirmed messages (%s): back up another node", dir, stale))
 	}
 	fmt.Fprintf(env.Stdout, "the backup in %s is complete and verified\n", dir)
-	if hasRecordsInBucket(report.Notes) {
+	if report.BucketRecords > 0 {
 		fmt.Fprintln(env.Stdout, "Some of its records are only in the bucket, which keeps them for at least tier.keep.")
 	}
 	return ExitOK
@@ -108,8 +106,4 @@ type watchedReader struct {
 func (r watchedReader) Read(p []byte) (int, error) {
 	r.silence.Reset(server.BackupStall)
 	return r.from.Read(p)
-}
-
-func hasRecordsInBucket(notes []string) bool {
-	return slices.ContainsFunc(notes, func(note string) bool { return strings.Contains(note, "in the bucket") })
 }

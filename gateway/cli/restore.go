@@ -115,7 +115,7 @@ func restoreBackup(ctx context.Context, env Env, backup, dir string, effects *re
 		return fmt.Errorf("%w; empty %s, and run the command again", err, dir)
 	}
 	fmt.Fprintf(env.Stdout, "%s has the backup, and is verified.\nNext: %s.\n", dir, start)
-	if hasRecordsInBucket(report.Notes) {
+	if report.BucketRecords > 0 {
 		fmt.Fprintln(env.Stdout, "WARNING: some records are only in the bucket, which may have deleted them since. After the start, run 'polylog tier check'.")
 	}
 	effects.print(ctx, env.Stdout, dir, taken)
