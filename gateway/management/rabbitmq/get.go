@@ -126,5 +126,5 @@ func (c *call) take(q *queue.Queue, g *getting, settle func(*queue.Holder, conte
 		return err
 	}
 	c.LogChange("took messages from the queue", q.Topic().Name)
-	return c.Store.AwaitDurable(c.Ctx)
+	return nil
 }
