@@ -7,6 +7,7 @@ import (
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/exchange"
 	"github.com/polylog-broker/polylog/viewlayer/queue"
+	"github.com/polylog-broker/polylog/viewlayer/topic"
 )
 
 // FreedIDs decides when a connection's publish must wait for its acks and final rejects, which free
@@ -30,12 +31,16 @@ func (f *FreedIDs) Note(l queue.Lease) {
 		return
 	}
 	if t := l.Queue().Topic(); t.DedupWindow > 0 {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.queues.add(t.ID)
-		if len(f.places) <= placesMax {
-			f.places = append(f.places, l.Place())
-		}
+		f.note(t.ID, l.Place())
+	}
+}
+
+func (f *FreedIDs) note(id topic.ID, place queue.Place) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.queues.add(id)
+	if len(f.places) <= placesMax {
+		f.places = append(f.places, place)
 	}
 }
 
