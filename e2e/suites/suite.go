@@ -135,7 +135,7 @@ var suites = []suite{
 		known: rabbitHoleKnown, ginkgo: "TestRabbitHole", prepare: prepareRabbitHole,
 	},
 	{
-		name: "go-amqp", module: "github.com/Azure/go-amqp", version: "v1.7.0", protocol: amqpOne, limit: 9 * time.Minute,
+		name: "go-amqp", module: "github.com/Azure/go-amqp", version: "v1.8.0", protocol: amqpOne, limit: 9 * time.Minute,
 		defaultPorts: true, peerConfig: rabbitDefaultPorts, known: goAMQPKnown, prepare: prepareGoAMQP,
 		args: []string{"-skip", "^TestConcurrentSessionsOpenClose$"}, // the client can deadlock in it on a busy machine
 	},
