@@ -29,12 +29,13 @@ func (s *sweep) noteArrivals() {
 
 // thinned reduces the samples for the offsets from first on to a given number. A dropped sample's
 // records fall to the next sample, so it drops those whose error is smallest relative to their age.
+// The error of the first sample is unknown, so it stays. Otherwise old records would never age.
 func (l timeline) thinned(first, now int64, most int) timeline {
 	l = slices.DeleteFunc(l, func(m mark) bool { return m.end <= first })
 	for len(l) > max(most, 1) {
 		drop, least := 0, math.Inf(1)
-		for i := range len(l) - 1 {
-			gap := l[i+1].at - l[max(i-1, 0)].at
+		for i := 1; i < len(l)-1; i++ {
+			gap := l[i+1].at - l[i-1].at
 			if share := float64(gap) / float64(max(now-l[i].at, 1)); share < least {
 				drop, least = i, share
 			}

@@ -192,12 +192,28 @@ func (s *sweep) limits() (keep logstore.Retention) {
 // queue's readers.
 func (s *sweep) limitsBelow(cursor int64) logstore.Retention {
 	s.next = cursor
+	ignoresTimestamps := s.topic.IsQueue() && s.topic.AckPolicy == UntilRead
+	if ignoresTimestamps {
+		s.noteCursor()
+	}
 	keep := s.limits()
 	keep.End = cursor
-	if s.topic.IsQueue() && s.topic.AckPolicy == UntilRead {
+	if ignoresTimestamps {
 		keep.Before = 0
 	}
 	return keep
+}
+
+// cursorMarksMax bounds the marks of noteCursor.
+const cursorMarksMax = 64
+
+// noteCursor marks the cursor at every sweep, whatever the retention is, because only these marks
+// can make a lowered retention apply to older records. Marks from before an adoption, or beyond the
+// cursor, say when records were appended.
+func (s *sweep) noteCursor() {
+	s.retention = slices.DeleteFunc(s.retention, func(m mark) bool { return m.at < s.topic.AdoptedAt || m.end > s.next })
+	s.retention.note(s.next, s.now, 0)
+	s.retention = s.retention.thinned(s.first, s.now, cursorMarksMax)
 }
 
 // compact compacts the closed segments that are past their lag, and removes expired tombstones.

@@ -288,6 +288,39 @@ func TestAFastWorkerDoesNotTakeAnOldBacklogFromAReader(t *testing.T) {
 	client.Must(t, client.Get(t, s.ch, "orders").Ack(false))
 	time.Sleep(4 * time.Minute)
 	s.expectRecords("orders", 1)
+	s.says("topic set orders ack.policy=retain -dry-run", "1 of 1", "effect:")
+	time.Sleep(2 * time.Minute)
+	s.expectRecords("orders", 0)
+}
+
+func TestALoweredRetentionAppliesToRecordsThatWereDeliveredBefore(t *testing.T) {
+	s := startShopWith(t, []string{"--set", "retention.interval=10s"}, "week", "forever")
+	s.says("topic set forever retention.ms=-1")
+	for _, queue := range []string{"week", "forever"} {
+		s.commit("audit", queue, 0)
+		s.work(queue, 1, 1)
+		time.Sleep(time.Minute)
+		s.work(queue, 2, 1)
+		time.Sleep(3 * time.Minute)
+		s.work(queue, 1, 1)
+		s.says("topic set "+queue+" retention.ms=120000 -dry-run", "3 of 4", "effect:")
+		s.says("topic set " + queue + " retention.ms=120000")
+		time.Sleep(30 * time.Second)
+		s.expectRecords(queue, 1)
+	}
+}
+
+func TestAnAdoptedTopicsRetentionCountsFromTheDelivery(t *testing.T) {
+	s := startShopWith(t, []string{"--set", "retention.interval=10s", "--set", "retention.time=5m"})
+	producer := client.Kafka(s, s.broker, kgo.AllowAutoTopicCreation())
+	client.Must(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
+	producer.Close()
+	s.commit("audit", "orders", 0)
+	time.Sleep(4 * time.Minute)
+	client.Declare(t, s.ch, "orders", amqp.Table{"x-ack-policy": "until-read"})
+	client.Must(t, client.Get(t, s.ch, "orders").Ack(false))
+	time.Sleep(4 * time.Minute)
+	s.expectRecords("orders", 1)
 	time.Sleep(2 * time.Minute)
 	s.expectRecords("orders", 0)
 }
