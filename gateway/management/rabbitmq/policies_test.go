@@ -170,6 +170,8 @@ func TestARepeatedChangeFailsIfTheLogCannotMakeItDurable(t *testing.T) {
 	f := newFixture(t)
 	const request, body = "PUT vhost-limits/%2F/max-queues", `{"value":10}`
 	f.want(204, request, body)
+	f.want(404, "DELETE users/gone", ``)
 	f.check(f.Store.Close())
 	f.want(503, request, body)
+	f.want(503, "DELETE users/gone", ``)
 }

@@ -92,7 +92,7 @@ func mainRoutes(with binder) []api.Route {
 		{Method: get, Path: onExchange, Tag: anyUser, Needs: api.On("exchange", access.Describe), Serve: with((*call).getExchange)},
 		{Method: put, Path: onExchange, Tag: anyUser, Needs: api.On("exchange", access.Create), Serve: with.fields((*call).putExchange)},
 		{Method: del, Path: onExchange, Tag: anyUser, Needs: api.On("exchange", access.Delete), Serve: with((*call).deleteExchange)},
-		{Method: post, Path: onExchange + "/publish", Tag: anyUser, Needs: api.On("exchange", access.Publish), Serve: with((*call).publish), BodyMax: publishMax},
+		{Method: post, Path: onExchange + "/publish", Tag: anyUser, Needs: api.On("exchange", access.Publish), Serve: with((*call).publish), BodyMax: publishMax, Awaits: true},
 		{Method: get, Path: onExchange + "/bindings/source", Tag: anyUser, Needs: api.On("exchange", access.Describe), Serve: with((*call).listBindings)},
 		{Method: get, Path: "exchanges/{vhost}/{destination}/bindings/destination", Tag: anyUser, Serve: with((*call).listBindings)},
 

@@ -220,12 +220,14 @@ func (b *Broker) Command(ctx context.Context, caller httpcall.Caller, rt *Route,
 }
 
 // run serves a route. A read fails if it omitted objects because an external backend could not
-// decide on them. A write succeeds only once the log is durable, because it may have skipped a
-// change that an earlier request has made only in memory.
+// decide on them. A write is answered only once the log is durable, because its success or its
+// refusal, such as "not found", may rest on an earlier change that is only in memory.
 func (c *Call) run(rt *Route) (any, error) {
 	answer, err := rt.Serve(c)
-	if err == nil && rt.Method != http.MethodGet && !rt.Local {
-		err = c.Store.AwaitDurable(c.Ctx)
+	if rt.Method != http.MethodGet && !rt.Local && !rt.Awaits && !c.Parameters.IsDryRun() {
+		if status, _ := StatusOf(err); err == nil || status < http.StatusInternalServerError {
+			err = cmp.Or(c.Store.AwaitDurable(c.Ctx), err)
+		}
 	}
 	if undecided := c.Caller.Identity.External.Undecided(); undecided != nil && rt.Method == http.MethodGet {
 		return nil, WithOwnStatus(undecided)

@@ -21,6 +21,7 @@ type Route struct {
 	Enters    bool  // the monitoring tag is never enough
 	SaysTopic bool  // a not-found error says topic instead of queue
 	Local     bool  // the route also works while the cluster has no majority
+	Awaits    bool  // the handler itself waits until its change is durable
 	Own       bool  // the route changes only the caller's own objects, unless the caller is an administrator
 	DryRun    bool  // the route honours a dry run; other routes that write refuse it
 	IsData    bool  // the body is a file or a list, so a "dry" field in it is not a dry run flag
