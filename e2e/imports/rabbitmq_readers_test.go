@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -283,12 +284,29 @@ func TestAnMQTTSessionGetsWhatIsPublishedAtTheSource(t *testing.T) {
 	defer j.join("")()
 	expect("v1.0/alarm", 3)
 
-	// RabbitMQ would change the dot in the topic of an MQTT publisher.
-	j.awaitProblems("import-loss", 0)
-	client.ConnectPaho(t, j.source, &paho.Connect{ClientID: "sensor", Username: "shop:mover", UsernameFlag: true, Password: []byte(sourcePassword), PasswordFlag: true})
 	j.statusShows("subscriptions with a dot may have MISSED")
 
 	_, err := device.Unsubscribe(t.Context(), &paho.Unsubscribe{Topics: []string{"plant/+/temp", "v1.0/#", "$things/#"}})
 	must(t, err)
 	j.there.awaitQueues(false, "polylog.to.topic.mqtt.from-amqp")
+}
+
+func TestARelayOfAllTopicsReportsDotsAndLeavesOutSystemTopics(t *testing.T) {
+	j := withBoundTopic(t, nil, "")
+	device := j.connectDevice()
+	wantSuback(t, device, "$SYS/forged", granted)
+	wantSuback(t, device, "a/"+strings.Repeat("long", 100), granted) // no binding key can hold it
+	wantSuback(t, device, "plant/#", granted)
+	defer j.join("")()
+	j.mayMove("-topic mqtt.from-amqp -wait 1m", 0)
+	confirmer := client.NewConfirmer(t, j.there.channel())
+	confirmer.Sends("amq.topic", "$SYS.forged", amqp.Publishing{}, true)
+	confirmer.Sends("amq.topic", "plant.a", amqp.Publishing{}, true)
+	if m := client.Arrival(t, device.Messages); m.Topic != "plant/a" {
+		t.Fatalf("a message arrived on %s", m.Topic)
+	}
+	time.Sleep(time.Minute)
+	j.awaitProblems("import-loss", 0)
+	wantSuback(t, device, "v1.0/#", granted)
+	j.statusShows("subscriptions with a dot may have MISSED")
 }

@@ -58,13 +58,26 @@ func (v *View) RelayKeys(namespace string) (keys []string) {
 		}
 		pattern, _, _ := strings.Cut(rest, "\x00")
 		if len(keys) == relayedFiltersMax || len(pattern) > topic.AMQPNameMax {
-			return []string{"#"}
+			return v.keysForAll(prefix)
 		}
 		if !strings.HasPrefix(pattern, "$SYS/") { // each broker has its own system topics
 			keys = append(keys, strings.ReplaceAll(string(message.AppendSwapped(nil, []byte(pattern))), "+", "*"))
 		}
 		from = prefix + pattern + "\x01" // after the filter's other subscribers
 	}
+}
+
+// keysForAll returns a key that matches everything. If a filter has a dot, it adds a key with a
+// slash, by which the importer recognizes such filters.
+func (v *View) keysForAll(prefix string) []string {
+	keys := []string{"#"}
+	v.store.Scan(prefix, func(stored string, _ []byte) bool {
+		if pattern, _, _ := strings.Cut(stored[len(prefix):], "\x00"); strings.Contains(pattern, ".") {
+			keys = append(keys, "/")
+		}
+		return len(keys) == 1
+	})
+	return keys
 }
 
 // CreateBridge creates message.BridgeTopic, unless it exists.

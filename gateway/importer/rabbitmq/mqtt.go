@@ -25,6 +25,7 @@ func (r *RabbitMQ) checkMQTT(ctx context.Context) error {
 		return nil
 	}
 	isServed, err := r.servesMQTT(ctx)
+	r.lacksMQTT = !isServed && err == nil
 	if isServed {
 		r.WarnOnce(routingAdvice)
 	}

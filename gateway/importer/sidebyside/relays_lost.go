@@ -76,16 +76,16 @@ func (v *vhost) warnOfLostBindings(lost []change) {
 
 const dottedLoss = "RabbitMQ turns the dots in its MQTT clients' topics into levels, so subscriptions with a dot may have MISSED messages"
 
-// noteDottedFilters records a loss while the source has MQTT clients, and a subscription here has a
-// dot, which is a slash in its binding key. Restoring the dots from the filters would be a guess,
-// and would show messages to subscribers who may not read them. The caller holds the lock.
-func (s *session) noteDottedFilters(clients []importapi.Client) {
+// noteDottedFilters records a loss while a subscription here has a dot, which is a slash in its
+// binding key. The source's list of clients would miss publishers that connect only briefly.
+// Restoring the dots from the filters would be a guess, and would show messages to subscribers who
+// may not read them. The caller holds the lock.
+func (s *session) noteDottedFilters() {
 	q := s.relays[relayPrefix+message.BridgeTopic]
 	isDotted := func(b importapi.Binding) bool {
 		return b.Destination == message.BridgeTopic && strings.Contains(b.Key, "/")
 	}
-	if q != nil && s.views[here] != nil && slices.ContainsFunc(s.views[here].bindings, isDotted) &&
-		slices.ContainsFunc(clients, func(c importapi.Client) bool { return c.IsMQTT }) {
+	if !s.LacksMQTT && q != nil && s.views[here] != nil && slices.ContainsFunc(s.views[here].bindings, isDotted) {
 		q.noteLoss(dottedLoss)
 	}
 }

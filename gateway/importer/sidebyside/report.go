@@ -49,7 +49,7 @@ func (s *session) report(sourceID string) {
 			}
 			s.mu.Lock()
 			s.noteUsers(clients, began)
-			s.noteDottedFilters(clients)
+			s.noteDottedFilters()
 			s.deserted = time.Time{}
 			if err != nil || len(now) > 0 {
 				visited = began
@@ -141,10 +141,7 @@ func (v *vhost) clients(ctx context.Context) ([]importapi.Client, error) {
 			host, _, _ = net.SplitHostPort(from) // a direct connection has no host
 		}
 		if name != source.Dialer.Name {
-			counts[importapi.Client{
-				Name: cut(cmp.Or(name, product)), User: cut(c.User), Host: host,
-				ByCertificate: c.isByCertificate(), IsMQTT: strings.Contains(c.Protocol, "MQTT"),
-			}]++
+			counts[importapi.Client{Name: cut(cmp.Or(name, product)), User: cut(c.User), Host: host, ByCertificate: c.isByCertificate()}]++
 		}
 	}
 	var clients []importapi.Client

@@ -216,7 +216,6 @@ type Client struct {
 	Connections int    `json:"connections"`
 	// ByCertificate says that the client has logged in without a password. Only the import needs it.
 	ByCertificate bool `json:"-"`
-	IsMQTT        bool `json:"-"` // only the importer needs this too
 }
 
 // Cut drops the rows and clients beyond the limits, so the caller must put the important ones
