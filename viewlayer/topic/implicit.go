@@ -83,6 +83,9 @@ func (c *Catalog) Adopt(ctx context.Context, t *Topic, s Spec) (*Topic, error) {
 		return nil, err
 	}
 	txn.Do = append(c.forgetFetch(txn.Do, t), logstore.Put(t.key, adopted.encode(s.Partitions)))
+	if adopted.IsQueue() && !t.IsDeletedQueue() {
+		txn.Do = c.restartRetention(txn.Do, t)
+	}
 	for _, v := range c.views {
 		txn.Do = append(txn.Do, v.Creating(adopted)...)
 	}

@@ -38,6 +38,26 @@ func TombstonesFrom(s *logstore.Store, sh logstore.Shard) int64 {
 	return decodeProgress(stored).purged
 }
 
+// restartRetention adds the operations that forget when a topic's records were appended. A queue
+// that adopts the topic would take those times for the times of their delivery.
+func (c *Catalog) restartRetention(ops []logstore.Op, t *Topic) []logstore.Op {
+	for _, sh := range t.Shards {
+		stored, _ := c.store.Get(progressKey(sh))
+		if p := decodeProgress(stored); len(p.retention) > 0 {
+			p.retention = nil
+			ops = append(ops, p.store(sh))
+		}
+	}
+	return ops
+}
+
+func (p *progress) store(sh logstore.Shard) logstore.Op {
+	if value := p.encode(); value != nil {
+		return logstore.Put(progressKey(sh), value)
+	}
+	return logstore.Remove(progressKey(sh))
+}
+
 // encode returns nil if there is nothing to remember.
 func (p *progress) encode() []byte {
 	if p.active == 0 && p.activeSince == 0 && len(p.retention)+len(p.arrivals) == 0 {

@@ -174,12 +174,21 @@ func (c *Catalog) FirstRetained(ctx context.Context, t *Topic, part int, end int
 }
 
 // limits notes the partition's arrivals, and returns its retention by age and by size. A batch's
-// age counts from its timestamp or from its arrival, whichever is earlier.
+// age counts from its timestamp or from its arrival, whichever is earlier. Timestamps do not count
+// for a queue under until-read, even a deleted one, or a fast worker would take an old backlog from
+// the queue's readers.
 func (s *sweep) limits() (keep logstore.Retention) {
+	ignoresTimestamps := s.topic.AckPolicy == UntilRead && (s.topic.IsQueue() || s.topic.IsDeletedQueue())
+	if ignoresTimestamps {
+		s.noteCursor()
+	}
 	wait, n := s.catalog.retentionOf(s.topic, s.defaults)
 	if wait >= 0 {
 		s.retention.note(s.next, s.now, wait)
-		keep.Before, keep.Below = max(s.now-wait, 0), s.retention.due(s.now, wait)
+		keep.Below = s.retention.due(s.now, wait)
+		if !ignoresTimestamps {
+			keep.Before = max(s.now-wait, 0)
+		}
 	}
 	if n >= 0 {
 		keep.MaxBytes = max(n, 1)
@@ -188,19 +197,10 @@ func (s *sweep) limits() (keep logstore.Retention) {
 }
 
 // limitsBelow is like limits for a queue, whose records arrive when its cursor passes them.
-// Timestamps do not count under until-read, or a fast worker would take an old backlog from the
-// queue's readers.
 func (s *sweep) limitsBelow(cursor int64) logstore.Retention {
 	s.next = cursor
-	ignoresTimestamps := s.topic.IsQueue() && s.topic.AckPolicy == UntilRead
-	if ignoresTimestamps {
-		s.noteCursor()
-	}
 	keep := s.limits()
 	keep.End = cursor
-	if ignoresTimestamps {
-		keep.Before = 0
-	}
 	return keep
 }
 
@@ -208,10 +208,10 @@ func (s *sweep) limitsBelow(cursor int64) logstore.Retention {
 const cursorMarksMax = 64
 
 // noteCursor marks the cursor at every sweep, whatever the retention is, because only these marks
-// can make a lowered retention apply to older records. Marks from before an adoption, or beyond the
-// cursor, say when records were appended.
+// can make a lowered retention apply to older records. Marks beyond the cursor are from a time when
+// the topic had no queue.
 func (s *sweep) noteCursor() {
-	s.retention = slices.DeleteFunc(s.retention, func(m mark) bool { return m.at < s.topic.AdoptedAt || m.end > s.next })
+	s.retention = slices.DeleteFunc(s.retention, func(m mark) bool { return m.end > s.next })
 	s.retention.note(s.next, s.now, 0)
 	s.retention = s.retention.thinned(s.first, s.now, cursorMarksMax)
 }
@@ -279,14 +279,10 @@ func (s *sweep) roll(ctx context.Context) error {
 // save stores the progress if it has changed. It is ordered after the deletions that it records,
 // so a crash cannot keep the progress and lose the deletions.
 func (s *sweep) save(ctx context.Context, stored []byte) error {
-	key, value := progressKey(s.shard), s.encode()
-	if bytes.Equal(value, stored) {
+	if bytes.Equal(s.encode(), stored) {
 		return nil
 	}
-	unchanged, op := logstore.KeyUnchanged(key, stored), logstore.Put(key, value)
-	if value == nil {
-		op = logstore.Remove(key)
-	}
+	unchanged, op := logstore.KeyUnchanged(progressKey(s.shard), stored), s.store(s.shard)
 	_, err := s.catalog.store.Commit(ctx, logstore.Txn{If: []logstore.Condition{unchanged}, Do: []logstore.Op{op}, Wait: logstore.Relaxed})
 	if errors.Is(err, logstore.ErrConflict) {
 		return nil // a new leader has swept the partition meanwhile

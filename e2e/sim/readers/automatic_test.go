@@ -313,14 +313,34 @@ func TestALoweredRetentionAppliesToRecordsThatWereDeliveredBefore(t *testing.T) 
 func TestAnAdoptedTopicsRetentionCountsFromTheDelivery(t *testing.T) {
 	s := startShopWith(t, []string{"--set", "retention.interval=10s", "--set", "retention.time=5m"})
 	producer := client.Kafka(s, s.broker, kgo.AllowAutoTopicCreation())
-	client.Must(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr())
-	producer.Close()
+	defer producer.Close()
+	for _, queue := range []string{"CreateTime", "LogAppendTime"} {
+		client.Must(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: queue}).FirstErr())
+		s.says("topic set " + queue + " message.timestamp.type=" + queue)
+		s.commit("audit", queue, 0)
+		time.Sleep(4 * time.Minute)
+		client.Declare(t, s.ch, queue, amqp.Table{"x-ack-policy": "until-read"})
+		client.Must(t, client.Get(t, s.ch, queue).Ack(false))
+		time.Sleep(4 * time.Minute)
+		s.expectRecords(queue, 1)
+		time.Sleep(2 * time.Minute)
+		s.expectRecords(queue, 0)
+	}
+}
+
+func TestDeletingAQueueNeitherShortensNorRestartsItsRetention(t *testing.T) {
+	s := startShopWith(t, []string{"--set", "retention.interval=10s", "--set", "retention.time=5m"}, "orders")
 	s.commit("audit", "orders", 0)
-	time.Sleep(4 * time.Minute)
-	client.Declare(t, s.ch, "orders", amqp.Table{"x-ack-policy": "until-read"})
+	client.NewConfirmer(t, s.ch).Sends("", "orders", amqp.Publishing{}, true)
+	time.Sleep(6 * time.Minute)
 	client.Must(t, client.Get(t, s.ch, "orders").Ack(false))
-	time.Sleep(4 * time.Minute)
-	s.expectRecords("orders", 1)
+	for range 4 {
+		_, err := s.ch.QueueDelete("orders", false, false, false)
+		client.Must(t, err)
+		time.Sleep(time.Minute)
+		s.expectRecords("orders", 1)
+		client.Declare(t, s.ch, "orders", nil)
+	}
 	time.Sleep(2 * time.Minute)
 	s.expectRecords("orders", 0)
 }
