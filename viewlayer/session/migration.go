@@ -1,6 +1,7 @@
 package session
 
 import (
+	"errors"
 	"slices"
 	"strings"
 
@@ -78,6 +79,12 @@ func (v *View) keysForAll(prefix string) []string {
 		return len(keys) == 1
 	})
 	return keys
+}
+
+// IsReservedKey reports whether a routing key of amq.topic names a topic to which no client may
+// publish. A relay of all keys receives such messages from the source too.
+func IsReservedKey(routingKey []byte) bool {
+	return errors.Is(checkTopic(message.AppendSwapped(nil, routingKey)), ErrReserved)
 }
 
 // CreateBridge creates message.BridgeTopic, unless it exists.

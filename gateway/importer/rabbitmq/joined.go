@@ -248,7 +248,7 @@ func (r *RabbitMQ) newBridge(channels int) {
 	o := sidebyside.Options{
 		Here:   sidebyside.Broker{Call: r.Call, Dialer: node, NewHolder: holders(node)},
 		There:  sidebyside.Broker{Call: r.sourceCaller(), Dialer: r.dialer(), Cluster: r.cluster},
-		Source: r.Management.Host, Cluster: r.source.Cluster, MQTT: r.mqttAddresses(), LacksMQTT: r.lacksMQTT,
+		Source: r.Management.Host, Cluster: r.source.Cluster, MQTT: r.mqttAddresses(),
 		Channels: max(channels, 1), IsChosen: r.Queues.Matches, IsHere: matcher(r.Here), IsThere: matcher(r.There),
 		HidesVoids: r.source.Product != polylog, Say: r.Say, Warn: r.Warn, Crossed: &r.Done, IsTenant: r.isTenant,
 	}

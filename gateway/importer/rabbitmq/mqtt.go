@@ -25,7 +25,6 @@ func (r *RabbitMQ) checkMQTT(ctx context.Context) error {
 		return nil
 	}
 	isServed, err := r.servesMQTT(ctx)
-	r.lacksMQTT = !isServed && err == nil
 	if isServed {
 		r.WarnOnce(routingAdvice)
 	}

@@ -48,7 +48,6 @@ type RabbitMQ struct {
 	isTenant        bool                 // the user is not an administrator; see hosted.go
 	hidesParameters bool                 // the user is not a policymaker either
 	hasExported     bool
-	lacksMQTT       bool
 	trustsExport    bool // the first export had everything in the lists; see listings.go
 	listenersHere   []listener
 	cancelsHere     bool // a consumer timeout cancels the consumer at the node

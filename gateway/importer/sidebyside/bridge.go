@@ -38,8 +38,6 @@ type Options struct {
 	Source, Cluster string
 	// MQTT lists the known addresses of the source's MQTT listeners, as HOST:PORT.
 	MQTT []string
-	// LacksMQTT means that the source is known to have no MQTT listener.
-	LacksMQTT bool
 	// Identify returns an ID that changes when the source broker is replaced or reset.
 	Identify func(context.Context) (string, error)
 	// HidesVoids means that the source's API shows null binding arguments as "undefined".

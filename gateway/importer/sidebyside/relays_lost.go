@@ -85,7 +85,7 @@ func (s *session) noteDottedFilters() {
 	isDotted := func(b importapi.Binding) bool {
 		return b.Destination == message.BridgeTopic && strings.Contains(b.Key, "/")
 	}
-	if !s.LacksMQTT && q != nil && s.views[here] != nil && slices.ContainsFunc(s.views[here].bindings, isDotted) {
+	if q != nil && s.views[here] != nil && slices.ContainsFunc(s.views[here].bindings, isDotted) {
 		q.noteLoss(dottedLoss)
 	}
 }

@@ -115,11 +115,8 @@ func (c *call) importMessages() (any, error) {
 // number of messages.
 func (c *call) selectFor(t *topic.Topic, all []message.Published) (selected []message.Published, places []int) {
 	selects := c.Router.Selecting(t)
-	if t.Name == message.BridgeTopic { // as for a publish here, which also keeps clients out of $SYS
-		selects = func(m *message.Published) bool { return c.Sessions.HasSubscribers(c.Vhost, m.RoutingKey) }
-	}
 	for i := range all {
-		if selects(&all[i]) {
+		if selects(&all[i]) && (t.Name != message.BridgeTopic || !session.IsReservedKey(all[i].RoutingKey)) {
 			selected, places = append(selected, all[i]), append(places, i)
 		}
 	}
