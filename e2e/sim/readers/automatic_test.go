@@ -339,6 +339,7 @@ func TestDeletingAQueueNeitherShortensNorRestartsItsRetention(t *testing.T) {
 		client.Must(t, err)
 		time.Sleep(time.Minute)
 		s.expectRecords("orders", 1)
+		s.says("topic set orders ack.policy=retain -dry-run", "1 of 1", "effect:")
 		client.Declare(t, s.ch, "orders", nil)
 	}
 	time.Sleep(2 * time.Minute)
