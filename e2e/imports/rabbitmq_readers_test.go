@@ -299,6 +299,7 @@ func TestARelayOfAllTopicsReportsDotsAndLeavesOutSystemTopics(t *testing.T) {
 	wantSuback(t, device, "plant/#", granted)
 	defer j.join("")()
 	j.mayMove("-topic mqtt.from-amqp -wait 1m", 0)
+	j.inShop("topic bind -argument x-selector=amount>100 mqtt.from-amqp amq.topic audit.#", 0) // it must not affect sessions
 	confirmer := client.NewConfirmer(t, j.there.channel())
 	confirmer.Sends("amq.topic", "$SYS.forged", amqp.Publishing{}, true)
 	confirmer.Sends("amq.topic", "plant.a", amqp.Publishing{}, true)

@@ -115,8 +115,11 @@ func (c *call) importMessages() (any, error) {
 // number of messages.
 func (c *call) selectFor(t *topic.Topic, all []message.Published) (selected []message.Published, places []int) {
 	selects := c.Router.Selecting(t)
+	if t.Name == message.BridgeTopic { // subscriptions have no selectors
+		selects = func(m *message.Published) bool { return !session.IsReservedKey(m.RoutingKey) }
+	}
 	for i := range all {
-		if selects(&all[i]) && (t.Name != message.BridgeTopic || !session.IsReservedKey(all[i].RoutingKey)) {
+		if selects(&all[i]) {
 			selected, places = append(selected, all[i]), append(places, i)
 		}
 	}
