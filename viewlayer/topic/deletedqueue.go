@@ -19,6 +19,8 @@ import (
 // IsDeletedQueue reports whether the topic remains only for the readers of a deleted queue.
 func (t *Topic) IsDeletedQueue() bool { return t.notes.Deleted != 0 }
 
+func (t *Topic) isOrWasQueue() bool { return t.IsQueue() || t.IsDeletedQueue() }
+
 // DeletedAt returns when the queue was deleted, in Unix milliseconds, or 0.
 func (t *Topic) DeletedAt() int64 { return t.notes.Deleted }
 

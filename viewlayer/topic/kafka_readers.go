@@ -7,7 +7,7 @@ const kafkaReaderIdle = 5 * time.Minute
 
 // NoteKafkaReader records in memory that a Kafka client is reading the topic, if it is a queue.
 func (t *Topic) NoteKafkaReader() {
-	if t.versions != nil && (t.IsQueue() || t.IsDeletedQueue()) {
+	if t.versions != nil && t.isOrWasQueue() {
 		t.versions.kafkaRead.Store(t.versions.catalog.now().Unix())
 	}
 }

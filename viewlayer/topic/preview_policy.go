@@ -21,7 +21,7 @@ func (c *Catalog) PreviewCaps(t *Topic, d Defaults, millis, bytes int64) *Topic 
 // KeepsLess names the settings by which next deletes records sooner than t.
 func (c *Catalog) KeepsLess(t, next *Topic, d Defaults) (settings []string) {
 	// Even retain can keep less of a queue, because retention then goes by timestamps.
-	if next.AckPolicy != t.AckPolicy && t.AckPolicy != Delete && (next.AckPolicy != Retain || t.IsQueue() || t.IsDeletedQueue()) {
+	if next.AckPolicy != t.AckPolicy && t.AckPolicy != Delete && (next.AckPolicy != Retain || t.isOrWasQueue()) {
 		settings = append(settings, ConfigAckPolicy)
 	}
 	if next.Deletes() && !t.Deletes() {

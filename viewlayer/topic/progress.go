@@ -26,7 +26,7 @@ type progress struct {
 	compacted   int64 // below this offset no two records have the same key
 	purged      int64 // below this offset there is no tombstone
 
-	retention  timeline // arrival times, for retention.ms
+	retention  timeline // for retention.ms: arrival times, or when a queue's cursor passed
 	lag        timeline // arrival times, for min.compaction.lag.ms
 	tombstones timeline // times of first compaction, for delete.retention.ms
 	arrivals   timeline // for an adoption (arrivals.go); left out if empty, as earlier releases do

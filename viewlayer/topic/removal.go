@@ -66,7 +66,7 @@ type settler interface {
 // records of messages that it has settled.
 func (c *Catalog) countUnended(ctx context.Context, t *Topic) (n int64) {
 	for _, v := range c.views {
-		if s, ok := v.(settler); ok && (t.IsQueue() || t.IsDeletedQueue()) {
+		if s, ok := v.(settler); ok && t.isOrWasQueue() {
 			return s.CountUnended(ctx, t)
 		}
 	}

@@ -178,7 +178,7 @@ func (c *Catalog) FirstRetained(ctx context.Context, t *Topic, part int, end int
 // for a queue under until-read, even a deleted one, or a fast worker would take an old backlog from
 // the queue's readers.
 func (s *sweep) limits() (keep logstore.Retention) {
-	ignoresTimestamps := s.topic.AckPolicy == UntilRead && (s.topic.IsQueue() || s.topic.IsDeletedQueue())
+	ignoresTimestamps := s.topic.AckPolicy == UntilRead && s.topic.isOrWasQueue()
 	if ignoresTimestamps {
 		s.noteCursor()
 	}
