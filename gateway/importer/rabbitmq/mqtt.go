@@ -35,7 +35,7 @@ func (r *RabbitMQ) checkMQTT(ctx context.Context) error {
 	case isServed:
 		r.WarnOnce("%s", retainedAdvice)
 	case err != nil && r.Finish:
-		return fmt.Errorf("nothing was finished: cannot check whether the source serves MQTT: %w; -ignore-retained skips the check", err)
+		return fmt.Errorf("nothing was finished: cannot check whether the source serves MQTT: %w; pass -ignore-retained to finish anyway", err)
 	}
 	return nil
 }
