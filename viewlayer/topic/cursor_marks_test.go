@@ -20,3 +20,17 @@ func TestTheMarksOfACursorAreFewAndDelayRetentionLittle(t *testing.T) {
 		}
 	}
 }
+
+func TestAMarkFromBeforeTheQueueDoesNotAgeUndeliveredRecords(t *testing.T) {
+	t.Parallel()
+	const wait = 1000
+	s := sweep{topic: &Topic{}}
+	s.retention = timeline{{end: 100, at: 1}} // all records arrived long ago
+	for _, cursor := range []int64{10, 100} {
+		s.next, s.now = cursor, s.now+2*wait
+		s.noteCursor()
+	}
+	if due := s.retention.due(s.now, wait); due != 10 {
+		t.Fatalf("retention is due below offset %d, but only 10 records were delivered early enough", due)
+	}
+}

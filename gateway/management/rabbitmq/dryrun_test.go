@@ -67,6 +67,13 @@ func TestDryRunIsHonouredInEverySpelling(t *testing.T) {
 	f.want(200, "GET vhosts/new?dry_run=true", ``)
 }
 
+func TestADryRunDoesNotWaitForTheLog(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.check(f.Store.Close())
+	f.want(204, "POST definitions?dry_run=true", `{"vhosts":[{"name":"new"}]}`)
+}
+
 func TestRouteWithoutADryRunRefusesIt(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
