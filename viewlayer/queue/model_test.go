@@ -55,6 +55,9 @@ func (m *model) heldBy(h int) []int64 {
 func (m *model) comeBack(o int64, why Why) {
 	x := m.messages[o]
 	x.acquired, x.failed = why.counters(x.acquired, x.failed)
+	if o < m.redeliveryMark {
+		x.acquired = max(x.acquired, 1)
+	}
 	x.holder = -1
 	if m.limit >= 0 && int64(x.failed) > m.limit && why != NodeLost {
 		m.settle(o)
