@@ -175,10 +175,10 @@ func (c *Catalog) FirstRetained(ctx context.Context, t *Topic, part int, end int
 
 // limits notes the partition's arrivals, and returns its retention by age and by size. A batch's
 // age counts from its timestamp or from its arrival, whichever is earlier. Timestamps do not count
-// for a queue under until-read, even a deleted one, or a fast worker would take an old backlog from
-// the queue's readers.
+// for a queue under until-read, even a deleted or moved one, or a fast worker would take an old
+// backlog from the queue's readers.
 func (s *sweep) limits() (keep logstore.Retention) {
-	ignoresTimestamps := s.topic.AckPolicy == UntilRead && s.topic.isOrWasQueue()
+	ignoresTimestamps := s.topic.Unmoved().AckPolicy == UntilRead && s.topic.isOrWasQueue()
 	if ignoresTimestamps {
 		s.noteCursor()
 	}

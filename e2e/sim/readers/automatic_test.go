@@ -374,3 +374,17 @@ func TestACommittedGroupBlocksPublishersAndLosesNothing(t *testing.T) {
 		t.Error("the publisher stays blocked")
 	}
 }
+
+func TestAMoveToAGroupDoesNotShortenTheRetention(t *testing.T) {
+	s := startShopWith(t, []string{"--set", "retention.interval=10s", "--set", "retention.time=5m"}, "orders")
+	s.commit("audit", "orders", 0)
+	client.NewConfirmer(t, s.ch).Sends("", "orders", amqp.Publishing{}, true)
+	time.Sleep(6 * time.Minute)
+	client.Must(t, client.Get(t, s.ch, "orders").Ack(false))
+	time.Sleep(time.Minute)
+	s.says("move orders -to-group billing")
+	time.Sleep(3 * time.Minute)
+	s.expectRecords("orders", 1)
+	time.Sleep(2 * time.Minute)
+	s.expectRecords("orders", 0)
+}
