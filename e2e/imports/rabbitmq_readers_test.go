@@ -295,7 +295,7 @@ func TestARelayOfAllTopicsReportsDotsAndLeavesOutSystemTopics(t *testing.T) {
 	j := withBoundTopic(t, nil, "")
 	device := j.connectDevice()
 	wantSuback(t, device, "$SYS/forged", granted)
-	wantSuback(t, device, "a/"+strings.Repeat("long", 100), granted) // no binding key can hold it
+	wantSuback(t, device, strings.Repeat("long", 100), granted) // no binding key can hold it
 	wantSuback(t, device, "plant/#", granted)
 	defer j.join("")()
 	j.mayMove("-topic mqtt.from-amqp -wait 1m", 0)

@@ -47,38 +47,57 @@ func (v *View) ReadsQueue(t *topic.Topic) (bool, error) {
 const relayedFiltersMax = 1000
 
 // RelayKeys returns binding keys for amq.topic that match at least what the sessions of a namespace
-// subscribe to. Such messages belong in message.BridgeTopic.
-func (v *View) RelayKeys(namespace string) (keys []string) {
+// subscribe to. Such messages belong in message.BridgeTopic. Too many filters are cut to their
+// first levels, but no further than necessary, because everything that matches is stored.
+func (v *View) RelayKeys(namespace string) []string {
 	prefix := filterPrefix + scoped(namespace, "")
-	for from := prefix; ; {
+	keys, isCut := v.keysUpTo(prefix, topic.AMQPNameMax)
+	for levels := 3; len(keys) > relayedFiltersMax; levels-- {
+		keys, isCut = v.keysUpTo(prefix, levels)
+	}
+	if isCut && v.hasDottedFilter(prefix) {
+		keys = append(keys, "/") // the importer recognizes such filters by a slash in a key
+	}
+	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
+// keysUpTo returns the keys of the filters, cut to a number of levels and to the length of a key.
+// It stops once there are too many.
+func (v *View) keysUpTo(prefix string, levels int) (keys []string, isCut bool) {
+	for from := prefix; len(keys) <= relayedFiltersMax; {
 		stored, _, _ := v.store.Seek(from)
 		rest, found := strings.CutPrefix(stored, prefix)
 		if !found {
-			slices.Sort(keys)
-			return slices.Compact(keys)
+			break
 		}
 		pattern, _, _ := strings.Cut(rest, "\x00")
-		if len(keys) == relayedFiltersMax || len(pattern) > topic.AMQPNameMax {
-			return v.keysForAll(prefix)
+		from = prefix + pattern + "\x01"         // after the filter's other subscribers
+		if strings.HasPrefix(pattern, "$SYS/") { // each broker has its own system topics
+			continue
 		}
-		if !strings.HasPrefix(pattern, "$SYS/") { // each broker has its own system topics
-			keys = append(keys, strings.ReplaceAll(string(message.AppendSwapped(nil, []byte(pattern))), "+", "*"))
+		if len(pattern) > topic.AMQPNameMax || strings.Count(pattern, "/") >= levels {
+			stem := firstLevels(pattern[:min(len(pattern), topic.AMQPNameMax-1)], levels)
+			pattern, from, isCut = stem+"#", prefix+stem+"\xff", true // UTF-8 never has that byte
 		}
-		from = prefix + pattern + "\x01" // after the filter's other subscribers
+		keys = append(keys, strings.ReplaceAll(string(message.AppendSwapped(nil, []byte(pattern))), "+", "*"))
 	}
+	return keys, isCut
 }
 
-// keysForAll returns a key that matches everything. If a filter has a dot, it adds a key with a
-// slash, by which the importer recognizes such filters.
-func (v *View) keysForAll(prefix string) []string {
-	keys := []string{"#"}
+// firstLevels returns a pattern up to and including its nth slash, or its last one.
+func firstLevels(pattern string, n int) string {
+	levels := strings.SplitAfterN(pattern, "/", n+1)
+	return strings.Join(levels[:len(levels)-1], "")
+}
+
+func (v *View) hasDottedFilter(prefix string) (found bool) {
 	v.store.Scan(prefix, func(stored string, _ []byte) bool {
-		if pattern, _, _ := strings.Cut(stored[len(prefix):], "\x00"); strings.Contains(pattern, ".") {
-			keys = append(keys, "/")
-		}
-		return len(keys) == 1
+		pattern, _, _ := strings.Cut(stored[len(prefix):], "\x00")
+		found = strings.Contains(pattern, ".")
+		return !found
 	})
-	return keys
+	return found
 }
 
 // IsReservedKey reports whether a routing key of amq.topic names a topic to which no client may
