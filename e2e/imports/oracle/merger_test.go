@@ -210,7 +210,7 @@ func (m *merger) addLink() {
 	case "federation":
 		m.put(m.here, "parameters/federation-upstream/"+m.name+"/trial", map[string]any{"value": map[string]any{"uri": uri}})
 		m.do("policy set trial ^events$ federation-upstream=trial -apply-to exchanges")
-		m.deleteLink = func() { m.do("policy clear trial") }
+		m.deleteLink = func() { m.do("policy clear trial -force") } // because it stops the link
 	}
 	must(m.t, slowly(pollPause, patience, "the link", func() error {
 		links, err := m.here.api(http.MethodGet, "polylog/links", nil)
