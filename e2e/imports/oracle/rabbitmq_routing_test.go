@@ -128,6 +128,9 @@ func (tm *team) rebind(sub *subscriber, exchange string, drawn binding) {
 	if tm.chance(2) && len(sub.bindings) > 0 {
 		oldest := sub.bindings[0]
 		sub.bindings = sub.bindings[1:]
+		if (sub.lifetime == transient || sub.lifetime == autoDelete) && slices.Contains(tm.kills, tm.round-1) {
+			tm.pause() // a restarted command restores a transient binding that it has not seen go
+		}
 		tm.tell("%s is unbound from %v", sub.name, oldest)
 		s.do(func() error { return s.ch.QueueUnbind(sub.queue, oldest.key, exchange, oldest.arguments) })
 	} else if !slices.ContainsFunc(sub.bindings, func(b binding) bool { return b.String() == drawn.String() }) {
