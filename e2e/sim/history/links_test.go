@@ -29,8 +29,8 @@ func carryByLinks(s scene, _ time.Duration) {
 		}
 		return err
 	})
-	s.repeat(fmt.Sprintf("link add %s -from queue:%s -to queue:%s", in, in, stream), "already")
-	s.repeat(fmt.Sprintf("link add %s -from queue:%s -to queue:%s -start first", out, stream, out), "already")
+	s.addLink(in, "-from", "queue:"+in, "-to", "queue:"+stream)
+	s.addLink(out, "-from", "queue:"+stream, "-to", "queue:"+out, "-start", "first")
 	var confirmed []string
 	for round := range 3 {
 		attempt := 0
@@ -52,6 +52,18 @@ func carryByLinks(s scene, _ time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lastChecks = append(s.lastChecks, func() { s.checkCarried(c, in, out, confirmed) })
+}
+
+// addLink returns once a command on the link has succeeded. "Already exists" proves too little,
+// because the command only reads for that, and may see an attempt that is not durable.
+func (s scene) addLink(name string, flags ...string) {
+	s.await("stuck", s.script.longest()+patience, "the link "+name+" is added", func() error {
+		out, err := s.command(append([]string{"link", "add", name}, flags...)...)
+		if strings.Contains(out, "already") {
+			_, err = s.command("link", "resume", name)
+		}
+		return err
+	})
 }
 
 func (s scene) checkCarried(c *client, in, out string, confirmed []string) {
