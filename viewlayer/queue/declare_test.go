@@ -181,7 +181,7 @@ func TestAnUnsentMessageKeepsTheRedeliveredFlagOfACrash(t *testing.T) {
 	s.check(h.Requeue(t.Context(), []Lease{s.get("q", h).lease}, Undelivered))
 	s.check(s.v.Close(t.Context()))
 	s.topics, s.v = s.open("n1")
-	if g := s.get("q", s.holder("h")); g.body != "b" || !g.redelivered {
+	if g := s.get("q", s.holder("h")); g.body != "b" || !g.redelivered || g.acquired != 0 { // limits and pauses go by that count
 		t.Errorf("after a crash and a clean restart: %+v", g)
 	}
 }

@@ -26,6 +26,7 @@ type modelMessage struct {
 	holder           int // -1: it waits
 	lease            Lease
 	since            int64
+	mayBeDelivered   bool
 }
 
 // waiting returns the offsets that wait, ascending.
@@ -55,9 +56,7 @@ func (m *model) heldBy(h int) []int64 {
 func (m *model) comeBack(o int64, why Why) {
 	x := m.messages[o]
 	x.acquired, x.failed = why.counters(x.acquired, x.failed)
-	if o < m.redeliveryMark {
-		x.acquired = max(x.acquired, 1)
-	}
+	x.mayBeDelivered = x.mayBeDelivered || o < m.redeliveryMark
 	x.holder = -1
 	if m.limit >= 0 && int64(x.failed) > m.limit && why != NodeLost {
 		m.settle(o)
@@ -121,7 +120,7 @@ func runHistory(t *testing.T, r *rand.Rand, steps int) {
 			}
 			for i, g := range gs {
 				x := m.messages[wait[i]]
-				if g.offset != wait[i] || g.body != x.body || g.acquired != x.acquired || g.failed != x.failed || g.redelivered != (x.acquired > 0 || g.offset < m.redeliveryMark) {
+				if g.offset != wait[i] || g.body != x.body || g.acquired != x.acquired || g.failed != x.failed || g.redelivered != (x.acquired > 0 || x.mayBeDelivered || g.offset < m.redeliveryMark) {
 					t.Fatalf("step %d, %s: got %+v, want offset %d and %+v", step, what, g, wait[i], x)
 				}
 				x.holder, x.lease, x.since = h, g.lease, s.clock.Load()

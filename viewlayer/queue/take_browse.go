@@ -47,7 +47,7 @@ func (b *browser) step(st *streamer) (waits, atEnd bool, err error) {
 			show := func(int) Delivery {
 				return Delivery{
 					Queue: q, Record: it.rec, Timestamp: it.ts, Offset: it.offset, Partition: int32(part),
-					Acquired: it.acquired, Failed: claims.Failures(it.failed), Redelivered: it.acquired > 0,
+					Acquired: it.acquired, Failed: claims.Failures(it.failed), Redelivered: it.acquired > 0 || it.failed != 0,
 					Interrupted: it.failed&claims.Interrupted != 0,
 				}
 			}
