@@ -311,3 +311,15 @@ func TestARelayOfAllTopicsReportsDotsAndLeavesOutSystemTopics(t *testing.T) {
 	wantSuback(t, device, "v1.0/#", granted)
 	j.statusShows("subscriptions with a dot may have MISSED")
 }
+
+func TestTheKeysOfFiltersWithOnlyEmptyLevelsAreUnbound(t *testing.T) {
+	j := withBoundTopic(t, nil, "")
+	device := j.connectDevice()
+	wantSuback(t, device, "/", granted)
+	wantSuback(t, device, "//", granted)
+	stop := j.join("")
+	j.mayMove("-topic mqtt.from-amqp -wait 1m", 0)
+	stop()
+	must(t, errors.Join(j.source.Kill(), j.source.Start())) // this disconnects the source's clients
+	j.importSays("-finish", 0)
+}

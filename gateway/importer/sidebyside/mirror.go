@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/migration/importapi"
@@ -112,7 +113,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	step(relays.bindings, s.createForRelay, func(c change) { rebound = append(rebound, c) })
 	s.noteLostBindings(rebound, views[there])
 	s.planner.agreed.rememberRelayBindings(views[there], relays)
-	step(relays.unbinds, s.delete, func(change) {})
+	step(relays.dueUnbinds(), s.delete, func(change) {})
 	s.noteDeclaredRelays(declared)
 	deletions, err := s.confirmDeletions(ctx, p.deletions)
 	if err == nil && slices.ContainsFunc(deletions, func(c change) bool { return c.on == here && c.isDurable }) {
@@ -225,6 +226,14 @@ func (s side) bindingsPath(b *importapi.Binding, more ...string) string {
 	return s.path("bindings", append([]string{"e", b.Source, kind, b.Destination}, more...)...)
 }
 
+func (s side) unbind(ctx context.Context, b *importapi.Binding) error {
+	key := b.PropertiesKey
+	if key == "." || key == ".." { // a server would resolve these as parts of the path
+		key = strings.Repeat("%2E", len(key))
+	}
+	return s.remove(ctx, s.bindingsPath(b, key))
+}
+
 // delete deletes an object, and lets the broker verify that it is unused. RabbitMQ cannot verify
 // that for a quorum queue, so this poll's count is used.
 func (s *session) delete(ctx context.Context, c change) error {
@@ -233,7 +242,7 @@ func (s *session) delete(ctx context.Context, c change) error {
 	case c.exchange != nil:
 		return side.remove(ctx, side.path("exchanges", c.exchange.Name)+"?if-unused=true")
 	case q == nil:
-		return side.remove(ctx, side.bindingsPath(c.binding, c.binding.PropertiesKey))
+		return side.unbind(ctx, c.binding)
 	case q.Type == "quorum" && c.on == there:
 		return side.remove(ctx, side.path("queues", q.Name))
 	default:

@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/migration/importapi"
+	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
 // A topic that is bound to an exchange exists only in Polylog. Its relay is a durable queue at the
@@ -111,6 +113,33 @@ func (b *Bridge) planRelays(views [2]*view, created []change) (p relayPlan) {
 		}
 	}
 	return p
+}
+
+// spareUnbinds is how many more bindings of MQTT filters a scan removes than it creates. Removing
+// hundreds would delay the next scan, and so the messages of new subscribers.
+const spareUnbinds = 64
+
+// dueUnbinds returns the unbinds for this scan. The keys of MQTT filters are replaced by wider or
+// narrower ones as their number changes. An old key stays until a scan has found its replacements,
+// because the source may refuse them, and clients may subscribe while they are created.
+func (p relayPlan) dueUnbinds() (due []change) {
+	isForMQTT := func(c change) bool { return c.binding.Destination == relayPrefix+message.BridgeTopic }
+	covers := func(wide, narrow change) bool {
+		stem, isWide := strings.CutSuffix(wide.binding.Key, "#")
+		return isWide && strings.HasPrefix(narrow.binding.Key, stem)
+	}
+	left := len(p.bindings) + spareUnbinds
+	for _, old := range p.unbinds {
+		if isForMQTT(old) {
+			replaces := func(c change) bool { return isForMQTT(c) && (covers(c, old) || covers(old, c)) }
+			if left == 0 || slices.ContainsFunc(p.bindings, replaces) {
+				continue
+			}
+			left--
+		}
+		due = append(due, old)
+	}
+	return due
 }
 
 // createForRelay declares or binds a relay.

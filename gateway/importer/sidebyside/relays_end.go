@@ -27,7 +27,7 @@ func (v *vhost) removeRelays(ctx context.Context) error {
 		return err
 	}
 	for _, b := range listed.ofRelays {
-		if err := source.remove(ctx, source.bindingsPath(b, b.PropertiesKey)); err != nil {
+		if err := source.unbind(ctx, b); err != nil {
 			return fmt.Errorf("unbinding %s: %w", v.queueObject(b.Destination), err)
 		}
 	}
