@@ -143,7 +143,7 @@ func (s survey) awaited() Unsettled {
 
 func deliveredEnd(spans []claims.Span) (end int64) {
 	for _, sp := range spans {
-		if sp.Acquired > 0 {
+		if sp.Acquired > 0 || sp.Failed&claims.Interrupted != 0 {
 			end = sp.End
 		}
 	}
