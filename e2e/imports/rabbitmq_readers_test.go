@@ -323,3 +323,23 @@ func TestTheKeysOfFiltersWithOnlyEmptyLevelsAreUnbound(t *testing.T) {
 	must(t, errors.Join(j.source.Kill(), j.source.Start())) // this disconnects the source's clients
 	j.importSays("-finish", 0)
 }
+
+func TestAFilterIsUnboundWhileTheSourceRefusesAnother(t *testing.T) {
+	j := withBoundTopic(t, nil, "")
+	j.there.put("topic-permissions/shop/mover", `{"exchange":"amq.topic","write":".*","read":"^plant"}`)
+	device := j.connectDevice()
+	wantSuback(t, device, "plant/a", granted)
+	wantSuback(t, device, "office/a", granted)
+	defer j.join("")()
+	const relay = "polylog.to.topic.mqtt.from-amqp"
+	j.there.awaitBinding(relay, "plant.a")
+	wantSuback(t, device, "plant/b", granted)
+	_, err := device.Unsubscribe(t.Context(), &paho.Unsubscribe{Topics: []string{"plant/a"}})
+	must(t, err)
+	time.Sleep(time.Minute)
+	if j.there.hasBinding(relay, "plant.a") || !j.there.hasBinding(relay, "plant.b") {
+		t.Error("the relay's bindings do not follow the subscriptions")
+	}
+	j.there.remove("topic-permissions/shop/mover/amq.topic")
+	j.mayMove("-topic mqtt.from-amqp -wait 1m", 0)
+}

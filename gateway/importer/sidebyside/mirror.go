@@ -49,7 +49,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	s.refusals = map[item]refusal{}
 	var failure error
 	step := func(changes []change, do func(context.Context, change) error, done func(change)) {
-		changes = slices.DeleteFunc(changes, func(c change) bool {
+		changes = slices.DeleteFunc(slices.Clone(changes), func(c change) bool { // the plan is read again
 			r, was := wasRefused[c.item]
 			if was = was && (failure != nil || time.Since(r.at) < refusedPause); was {
 				s.refusals[c.item] = r

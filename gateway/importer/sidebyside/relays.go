@@ -120,18 +120,19 @@ func (b *Bridge) planRelays(views [2]*view, created []change) (p relayPlan) {
 const spareUnbinds = 64
 
 // dueUnbinds returns the unbinds for this scan. The keys of MQTT filters are replaced by wider or
-// narrower ones as their number changes. An old key stays until a scan has found its replacements,
-// because the source may refuse them, and clients may subscribe while they are created.
+// narrower ones as their number changes. An old key stays until a scan has found the wider one,
+// which the source may refuse. It also stays while many narrower ones are created, because clients
+// may subscribe meanwhile. If a few were enough, steady subscribing would keep it forever.
 func (p relayPlan) dueUnbinds() (due []change) {
 	isForMQTT := func(c change) bool { return c.binding.Destination == relayPrefix+message.BridgeTopic }
 	covers := func(wide, narrow change) bool {
 		stem, isWide := strings.CutSuffix(wide.binding.Key, "#")
 		return isWide && strings.HasPrefix(narrow.binding.Key, stem)
 	}
-	left := len(p.bindings) + spareUnbinds
+	left, isSlow := len(p.bindings)+spareUnbinds, len(p.bindings) > spareUnbinds
 	for _, old := range p.unbinds {
 		if isForMQTT(old) {
-			replaces := func(c change) bool { return isForMQTT(c) && (covers(c, old) || covers(old, c)) }
+			replaces := func(c change) bool { return isForMQTT(c) && (covers(c, old) || isSlow && covers(old, c)) }
 			if left == 0 || slices.ContainsFunc(p.bindings, replaces) {
 				continue
 			}

@@ -21,7 +21,8 @@ func TestAKeyOfMQTTFiltersStaysUntilItsReplacementIsBound(t *testing.T) {
 	t.Parallel()
 	for name, row := range map[string]struct{ topic, missing, unwanted, want string }{
 		"wider":         {message.BridgeTopic, "dev.#", "dev.1 dev.2 app.1", "app.1"},
-		"narrower":      {message.BridgeTopic, "dev.1 dev.2", "dev.# app.# #", "app.#"},
+		"narrower":      {message.BridgeTopic, strings.Repeat("dev.1 ", 900), "dev.# app.# #", "app.#"},
+		"few narrower":  {message.BridgeTopic, "dev.1 dev.2", "dev.# #", "dev.# #"},
 		"bound":         {message.BridgeTopic, "", "dev.# dev.1", "dev.# dev.1"},
 		"many":          {message.BridgeTopic, "b", strings.Repeat("a ", 900), strings.Repeat("a ", 1+spareUnbinds)},
 		"another topic": {"orders", "dev.1", "dev.#", "dev.#"},
