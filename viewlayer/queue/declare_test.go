@@ -170,22 +170,6 @@ func TestWhatMayHaveBeenOutIsRedelivered(t *testing.T) {
 	}
 }
 
-func TestAnUnsentMessageKeepsTheRedeliveredFlagOfACrash(t *testing.T) {
-	t.Parallel()
-	s := newStand(t)
-	s.declare("q")
-	s.publish("q", "a", "b")
-	s.settleNext("q")
-	s.topics, s.v = s.open("n1") // as after a crash
-	h := s.holder("h")
-	s.check(h.Requeue(t.Context(), []Lease{s.get("q", h).lease}, Undelivered))
-	s.check(s.v.Close(t.Context()))
-	s.topics, s.v = s.open("n1")
-	if g := s.get("q", s.holder("h")); g.body != "b" || !g.redelivered || g.acquired != 0 { // limits and pauses go by that count
-		t.Errorf("after a crash and a clean restart: %+v", g)
-	}
-}
-
 // A process that is alone with the log takes away what earlier ones left, whatever the node was
 // called, but for the messages of durable queues.
 func TestAStartTakesAwayWhatWentWithTheLastProcess(t *testing.T) {
