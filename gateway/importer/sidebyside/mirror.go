@@ -113,7 +113,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	step(relays.bindings, s.createForRelay, func(c change) { rebound = append(rebound, c) })
 	s.noteLostBindings(rebound, views[there])
 	s.planner.agreed.rememberRelayBindings(views[there], relays)
-	step(relays.dueUnbinds(), s.delete, func(change) {})
+	step(relays.dueUnbinds(rebound), s.delete, func(change) {})
 	s.noteDeclaredRelays(declared)
 	deletions, err := s.confirmDeletions(ctx, p.deletions)
 	if err == nil && slices.ContainsFunc(deletions, func(c change) bool { return c.on == here && c.isDurable }) {

@@ -119,21 +119,24 @@ func (b *Bridge) planRelays(views [2]*view, created []change) (p relayPlan) {
 // hundreds would delay the next scan, and so the messages of new subscribers.
 const spareUnbinds = 64
 
-// dueUnbinds returns the unbinds for this scan. The keys of MQTT filters are replaced by wider or
-// narrower ones as their number changes. An old key stays until a scan has found the wider one,
-// which the source may refuse. It also stays while many narrower ones are created, because clients
-// may subscribe meanwhile. If a few were enough, steady subscribing would keep it forever.
-func (p relayPlan) dueUnbinds() (due []change) {
+// dueUnbinds returns the unbinds for a scan that has created some of the plan's bindings. The keys
+// of MQTT filters are replaced by wider or narrower ones as their number changes. An old key stays
+// while a replacement is missing. It also stays if many bindings were created, because clients may
+// have subscribed meanwhile. If a few were enough, steady subscribing would keep it forever.
+func (p relayPlan) dueUnbinds(created []change) (due []change) {
 	isForMQTT := func(c change) bool { return c.binding.Destination == relayPrefix+message.BridgeTopic }
 	covers := func(wide, narrow change) bool {
 		stem, isWide := strings.CutSuffix(wide.binding.Key, "#")
 		return isWide && strings.HasPrefix(narrow.binding.Key, stem)
 	}
-	left, isSlow := len(p.bindings)+spareUnbinds, len(p.bindings) > spareUnbinds
+	left, awaited := len(created)+spareUnbinds, p.bindings
+	if len(created) <= spareUnbinds {
+		awaited = slices.DeleteFunc(slices.Clone(awaited), func(c change) bool { return slices.Contains(created, c) })
+	}
 	for _, old := range p.unbinds {
 		if isForMQTT(old) {
-			replaces := func(c change) bool { return isForMQTT(c) && (covers(c, old) || isSlow && covers(old, c)) }
-			if left == 0 || slices.ContainsFunc(p.bindings, replaces) {
+			replaces := func(c change) bool { return isForMQTT(c) && (covers(c, old) || covers(old, c)) }
+			if left == 0 || slices.ContainsFunc(awaited, replaces) {
 				continue
 			}
 			left--

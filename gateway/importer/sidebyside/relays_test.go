@@ -19,17 +19,21 @@ func relayBindings(topic, keys string) (changes []change) {
 
 func TestAKeyOfMQTTFiltersStaysUntilItsReplacementIsBound(t *testing.T) {
 	t.Parallel()
-	for name, row := range map[string]struct{ topic, missing, unwanted, want string }{
-		"wider":         {message.BridgeTopic, "dev.#", "dev.1 dev.2 app.1", "app.1"},
-		"narrower":      {message.BridgeTopic, strings.Repeat("dev.1 ", 900), "dev.# app.# #", "app.#"},
-		"few narrower":  {message.BridgeTopic, "dev.1 dev.2", "dev.# #", "dev.# #"},
-		"bound":         {message.BridgeTopic, "", "dev.# dev.1", "dev.# dev.1"},
-		"many":          {message.BridgeTopic, "b", strings.Repeat("a ", 900), strings.Repeat("a ", 1+spareUnbinds)},
-		"another topic": {"orders", "dev.1", "dev.#", "dev.#"},
+	const mqtt = message.BridgeTopic
+	for name, row := range map[string]struct{ topic, created, refused, unwanted, want string }{
+		"wider":            {mqtt, "dev.#", "", "dev.1 app.1", "dev.1 app.1"},
+		"wider, refused":   {mqtt, "", "dev.#", "dev.1 dev.2 app.1", "app.1"},
+		"many narrower":    {mqtt, strings.Repeat("dev.1 ", 900), "", "dev.# app.# #", "app.#"},
+		"few narrower":     {mqtt, "dev.1 dev.2", "", "dev.# #", "dev.# #"},
+		"one is refused":   {mqtt, "dev.1", "dev.2", "dev.# app.#", "app.#"},
+		"others refused":   {mqtt, "dev.1", strings.Repeat("app.1 ", 900), "dev.#", "dev.#"},
+		"many unbinds":     {mqtt, "b", "", strings.Repeat("a ", 900), strings.Repeat("a ", 1+spareUnbinds)},
+		"of another topic": {"orders", "", "dev.1", "dev.#", "dev.#"},
 	} {
-		p := relayPlan{bindings: relayBindings(row.topic, row.missing), unbinds: relayBindings(row.topic, row.unwanted)}
+		created := relayBindings(row.topic, row.created)
+		p := relayPlan{bindings: slices.Concat(created, relayBindings(row.topic, row.refused)), unbinds: relayBindings(row.topic, row.unwanted)}
 		var keys []string
-		for _, c := range p.dueUnbinds() {
+		for _, c := range p.dueUnbinds(created) {
 			keys = append(keys, c.binding.Key)
 		}
 		if !slices.Equal(keys, strings.Fields(row.want)) {
