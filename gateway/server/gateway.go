@@ -305,11 +305,11 @@ func (g *Gateway) Run(ctx context.Context) error {
 	for _, l := range g.listeners {
 		l.start()
 	}
+	g.accepting.Store(true) // first, because a node that is open but does not accept counts as stopping
 	g.opened.Store(true)
 	if g.admin == nil {
 		g.serveHTTP()
 	}
-	g.accepting.Store(true)
 	if err := g.announce(); err != nil {
 		return errors.Join(err, g.Close())
 	}
@@ -402,7 +402,7 @@ func (g *Gateway) ready() error {
 	if err := g.hungDisk(); err != nil {
 		return err
 	}
-	if !g.accepting.Load() {
+	if !g.opened.Load() || !g.accepting.Load() {
 		return errors.New("not accepting connections")
 	}
 	if err := g.store.Available(); err != nil {

@@ -157,12 +157,13 @@ func (g *Gateway) fault() error {
 // readyOrStarting is like ready, for /readyz. Until this process has been ready once, the reason
 // begins with "starting:", which makes the image's health check wait.
 func (g *Gateway) readyOrStarting() error {
+	isStarting := !g.opened.Load() || g.settling.Load() // read first, because the start may end meanwhile
 	err := g.ready()
 	switch served := g.opts.served; {
 	case served == nil:
 	case err == nil:
 		served.Store(true)
-	case !served.Load() && (!g.opened.Load() || g.settling.Load()):
+	case !served.Load() && isStarting:
 		return fmt.Errorf("starting: %w", err)
 	}
 	return err
