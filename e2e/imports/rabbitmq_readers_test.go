@@ -343,3 +343,23 @@ func TestAFilterIsUnboundWhileTheSourceRefusesAnother(t *testing.T) {
 	j.there.remove("topic-permissions/shop/mover/amq.topic")
 	j.mayMove("-topic mqtt.from-amqp -wait 1m", 0)
 }
+
+func TestAWideKeyIsUnboundWhileClientsKeepSubscribing(t *testing.T) {
+	j := withBoundTopic(t, nil, "")
+	device := j.connectDevice()
+	wantSuback(t, device, "plant/#", granted)
+	defer j.join("")()
+	const relay = "polylog.to.topic.mqtt.from-amqp"
+	j.there.awaitBinding(relay, "plant.#")
+	for i := range 100 {
+		wantSuback(t, device, "plant/"+strconv.Itoa(i), granted)
+		if i == 0 {
+			_, err := device.Unsubscribe(t.Context(), &paho.Unsubscribe{Topics: []string{"plant/#"}})
+			must(t, err)
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	if j.there.hasBinding(relay, "plant.#") || !j.there.hasBinding(relay, "plant.0") {
+		t.Error("the relay's bindings do not follow the subscriptions")
+	}
+}

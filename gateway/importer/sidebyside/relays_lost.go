@@ -36,7 +36,7 @@ func (a *agreed) rememberRelayBindings(source *view, p relayPlan) {
 // lostAmong returns the missing bindings that a relay had before. An exchange that is missing too
 // accepts no messages, so its bindings do not count.
 func (a *agreed) lostAmong(missing []change, source *view) []change {
-	return slices.DeleteFunc(missing, func(c change) bool { return !a.has(relayBound+c.item) || !source.hasExchange(c.binding.Source) })
+	return slices.DeleteFunc(slices.Clone(missing), func(c change) bool { return !a.has(relayBound+c.item) || !source.hasExchange(c.binding.Source) })
 }
 
 // noteLostBindings records the lost bindings among those that this scan has created.
