@@ -171,7 +171,9 @@ func (v *visit) checkOpen(m *message) {
 		v.judged(checkClosed)
 		return
 	}
-	isNew := m.sent.After(c.since) || c.isMoved && (v.began.After(c.since) || !v.kind.hasLocks && !v.mayBeDropped(v.began))
+	// A no-ack delivery is settled when it is sent, so a move does not wait for its arrival.
+	mayBeOlder := v.kind.hasLocks || v.mayBeDropped(v.began) || v.kind.noAck && time.Since(c.since) < lastBytes
+	isNew := m.sent.After(c.since) || c.isMoved && (v.began.After(c.since) || !mayBeOlder)
 	if v.judges(checkClosed, !isNew) {
 		v.wrong("closed", "%s got %d, although %s was moved or paused %v ago", v.name, m.number, v.flow.name, time.Since(c.since))
 	}
