@@ -153,8 +153,27 @@ func (h *Holder) stallCopies(ctx context.Context, claims []*claim, how *settleme
 	return true
 }
 
-// resume retries the stalled settlements, in order within each queue. The sweep calls it.
+// resume is the sweep's task for the stalled settlements. Each may need its own download, so a
+// goroutine takes the task over while one is running, and retries as soon as it ends.
 func (h *Holder) resume(ctx context.Context) (done bool, err error) {
+	var reads partition.RemoteReads
+	if done, err = h.retryStalled(ctx, &reads); err != nil || partition.Downloaded(reads.Err) == nil {
+		return done, err
+	}
+	h.v.spawn(func() {
+		h.v.awaitRemote(ctx, reads.Err, nil)
+		if done, _ := h.resume(ctx); !done { // the sweep repeats it, and reports the error
+			h.v.later(h.resume)
+		}
+	})
+	return true, nil
+}
+
+// retryStalled retries the stalled settlements, in order within each queue.
+func (h *Holder) retryStalled(ctx context.Context, reads *partition.RemoteReads) (done bool, err error) {
+	if err := errors.Join(ctx.Err(), h.v.store.Available()); err != nil {
+		return false, err
+	}
 	if err := h.acting.lock(ctx, h.v); err != nil {
 		return false, err
 	}
@@ -171,7 +190,7 @@ func (h *Holder) resume(ctx context.Context) (done bool, err error) {
 		case err == nil:
 			h.stalls.messages -= s.weight()
 			h.v.stalledRejects.add(&s, -1)
-		case partition.IsRemote(err):
+		case reads.Skips(err):
 			left = append(left, s)
 			for _, l := range s.leases {
 				remote[l.c.q] = true

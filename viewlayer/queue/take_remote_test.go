@@ -267,6 +267,29 @@ func TestAColdMessageIsCopiedOnceItIsDownloaded(t *testing.T) {
 	})
 }
 
+func TestColdCopiesDoNotWaitForASweepEach(t *testing.T) {
+	withBucket(t, func(s coldStand) {
+		s.declare("dead")
+		s.declare("q", lettersTo("dead")...)
+		h := s.holder("h")
+		var bodies []string
+		var leases []Lease
+		for i := range 30 {
+			bodies = append(bodies, fmt.Sprint(i))
+			s.publish("q", bodies[i])
+			leases = append(leases, s.get("q", h).lease)
+			s.offload("q", 0)
+		}
+		for i := range leases {
+			s.check(h.Discard(s.t.Context(), leases[i:i+1]))
+		}
+		s.sweepFor(1)
+		synctest.Wait()
+		s.expectAll("dead", bodies...)
+		s.expectAll("q")
+	})
+}
+
 func TestNoCopyOvertakesThatOfAColdMessage(t *testing.T) {
 	withBucket(t, func(s coldStand) {
 		s.declare("dead")
