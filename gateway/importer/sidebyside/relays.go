@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/migration/importapi"
+	"github.com/polylog-broker/polylog/viewlayer/eventtopic"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -125,17 +125,13 @@ const spareUnbinds = 64
 // have subscribed meanwhile. If a few were enough, steady subscribing would keep it forever.
 func (p relayPlan) dueUnbinds(created []change) (due []change) {
 	isForMQTT := func(c change) bool { return c.binding.Destination == relayPrefix+message.BridgeTopic }
-	covers := func(wide, narrow change) bool {
-		stem, isWide := strings.CutSuffix(wide.binding.Key, "#")
-		return isWide && strings.HasPrefix(narrow.binding.Key, stem)
-	}
 	left, awaited := len(created)+spareUnbinds, p.bindings
 	if len(created) <= spareUnbinds {
 		awaited = slices.DeleteFunc(slices.Clone(awaited), func(c change) bool { return slices.Contains(created, c) })
 	}
 	for _, old := range p.unbinds {
 		if isForMQTT(old) {
-			replaces := func(c change) bool { return isForMQTT(c) && (covers(c, old) || covers(old, c)) }
+			replaces := func(c change) bool { return isForMQTT(c) && eventtopic.Overlap(c.binding.Key, old.binding.Key) }
 			if left == 0 || slices.ContainsFunc(awaited, replaces) {
 				continue
 			}

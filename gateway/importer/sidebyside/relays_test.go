@@ -23,6 +23,9 @@ func TestAKeyOfMQTTFiltersStaysUntilItsReplacementIsBound(t *testing.T) {
 	for name, row := range map[string]struct{ topic, created, refused, unwanted, want string }{
 		"wider":            {mqtt, "dev.#", "", "dev.1 app.1", "dev.1 app.1"},
 		"wider, refused":   {mqtt, "", "dev.#", "dev.1 dev.2 app.1", "app.1"},
+		"any level":        {mqtt, "", "dev.*.temp", "dev.1.temp dev.1.load dev.1", "dev.1.load dev.1"},
+		"parent level":     {mqtt, "", "yard.#", "yard yards", "yards"},
+		"crossing":         {mqtt, "", "*.temp", "dev.* dev.load", "dev.load"},
 		"many narrower":    {mqtt, strings.Repeat("dev.1 ", 900), "", "dev.# app.# #", "app.#"},
 		"few narrower":     {mqtt, "dev.1 dev.2", "", "dev.# #", "dev.# #"},
 		"one is refused":   {mqtt, "dev.1", "dev.2", "dev.# app.#", "app.#"},
