@@ -66,7 +66,7 @@ func (v *visit) judgeWait(waiting context.Context, since time.Time, hasProof boo
 	}
 	if v.judges(checkWaiting, isExcused) {
 		for _, r := range missed {
-			r.missedBy = v // it is late if it ever comes, and else lost
+			r.missedBy, r.missedAt = v, since // it is late if it ever comes, and else lost
 		}
 	}
 	return false
