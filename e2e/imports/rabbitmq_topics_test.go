@@ -1,6 +1,7 @@
 package imports_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -244,4 +245,47 @@ func TestATopicDoesNotShareBindingsWithASourceQueueOfItsName(t *testing.T) {
 	client.ExpectEmpty(t, ch, "paid")
 	run.cancel()
 	run.ends(t, 1, "its name belongs to a stream, a topic")
+}
+
+func TestAnOldBindingStaysWhileTheSourceRefusesItsReplacement(t *testing.T) {
+	j := withBoundTopic(t, nil, "")
+	j.here.put("users/worker", `{"password":"sesame","tags":""}`) // it has no topic permissions
+	j.here.put("permissions/shop/worker", `{"configure":".*","write":".*","read":".*"}`)
+	conn, err := amqp.Dial("amqp://worker:sesame@" + j.b.AMQP + "/shop")
+	must(t, err)
+	defer conn.Close()
+	ch := client.OpenChannel(t, conn)
+	_, err = ch.QueueDeclare("private", false, false, true, false, nil)
+	must(t, err)
+	bind := func(key string) {
+		j.inShop("topic bind paid amq.topic "+key, 0)
+		must(t, errors.Join(ch.QueueBind("billing", key, "amq.topic", false, nil), ch.QueueBind("private", key, "amq.topic", false, nil)))
+	}
+	unbind := func(key string) {
+		j.inShop("topic unbind paid amq.topic "+key, 0)
+		must(t, errors.Join(ch.QueueUnbind("billing", key, "amq.topic", nil), ch.QueueUnbind("private", key, "amq.topic", nil)))
+	}
+	wantKeys := func(want ...string) {
+		t.Helper()
+		time.Sleep(time.Minute)
+		for _, name := range []string{"polylog.to.topic.paid", "billing", "polylog.for.private"} {
+			for _, key := range []string{"order.1", "order.*", "other"} {
+				if has := j.there.hasBinding(name, key); has != slices.Contains(want, key) {
+					t.Errorf("%s has the key %s: %t; want the keys %q", name, key, has, want)
+				}
+			}
+		}
+	}
+	j.there.put("topic-permissions/shop/mover", `{"exchange":"amq.topic","write":".*","read":"^(order.1|other)$"}`)
+	defer j.join("")()
+	j.there.awaitBinding("polylog.to.topic.paid", "billing.#")
+	bind("order.1")
+	bind("other")
+	wantKeys("order.1", "other")
+	bind("order.*")
+	unbind("order.1")
+	unbind("other")
+	wantKeys("order.1")
+	j.there.remove("topic-permissions/shop/mover/amq.topic")
+	wantKeys("order.*")
 }

@@ -104,7 +104,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 		original, _ := originalOf(c.binding.Destination)
 		return c.on == here && !s.stability.trusts(original)
 	})
-	step(p.proxyQueueUnbinds, s.delete, func(change) {})
+	step(withoutReplaced(p.proxyQueueUnbinds, s.refused(p.proxyQueueBindings), views), s.delete, func(change) {})
 	relays := s.planRelays(views, p.exchanges)
 	s.noteMissingBindings(relays)
 	var declared []string
@@ -113,9 +113,9 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	step(relays.bindings, s.createForRelay, func(c change) { rebound = append(rebound, c) })
 	s.noteLostBindings(rebound, views[there])
 	s.planner.agreed.rememberRelayBindings(views[there], relays)
-	step(relays.dueUnbinds(rebound), s.delete, func(change) {})
+	step(dueUnbinds(withoutReplaced(relays.unbinds, s.refused(relays.bindings), views), rebound, views), s.delete, func(change) {})
 	s.noteDeclaredRelays(declared)
-	deletions, err := s.confirmDeletions(ctx, p.deletions)
+	deletions, err := s.confirmDeletions(ctx, withoutReplaced(p.deletions, s.refused(p.bindings), views))
 	if err == nil && slices.ContainsFunc(deletions, func(c change) bool { return c.on == here && c.isDurable }) {
 		err = s.checkAdmitted(ctx)
 	}
@@ -133,6 +133,26 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 		}
 	}
 	return cmp.Or(failure, s.planner.agreed.save(ctx))
+}
+
+// refused returns the planned bindings that a broker has rejected, and may accept later.
+func (s *session) refused(bindings []change) (refused []change) {
+	for _, c := range bindings {
+		if _, is := s.refusals[c.item]; is && !c.binding.IsInexact {
+			refused = append(refused, c)
+		}
+	}
+	return refused
+}
+
+// withoutReplaced postpones each unbind whose messages an awaited binding may match. A client that
+// changes a key binds first and unbinds afterwards, so it expects to miss nothing.
+func withoutReplaced(deletions, awaited []change, views [2]*view) []change {
+	return slices.DeleteFunc(slices.Clone(deletions), func(old change) bool {
+		return old.binding != nil && slices.ContainsFunc(awaited, func(c change) bool {
+			return c.on == old.on && views[c.on].mayShareMessages(c.binding, old.binding)
+		})
+	})
 }
 
 // checkAdmitted fails while the source is deleting the vhost, because that must not delete anything

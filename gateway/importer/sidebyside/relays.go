@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/migration/importapi"
-	"github.com/polylog-broker/polylog/viewlayer/eventtopic"
 	"github.com/polylog-broker/polylog/viewlayer/message"
 )
 
@@ -119,20 +118,18 @@ func (b *Bridge) planRelays(views [2]*view, created []change) (p relayPlan) {
 // hundreds would delay the next scan, and so the messages of new subscribers.
 const spareUnbinds = 64
 
-// dueUnbinds returns the unbinds for a scan that has created some of the plan's bindings. The keys
-// of MQTT filters are replaced by wider or narrower ones as their number changes. An old key stays
-// while a replacement is missing. It also stays if many bindings were created, because clients may
-// have subscribed meanwhile. If a few were enough, steady subscribing would keep it forever.
-func (p relayPlan) dueUnbinds(created []change) (due []change) {
-	isForMQTT := func(c change) bool { return c.binding.Destination == relayPrefix+message.BridgeTopic }
-	left, awaited := len(created)+spareUnbinds, p.bindings
-	if len(created) <= spareUnbinds {
-		awaited = slices.DeleteFunc(slices.Clone(awaited), func(c change) bool { return slices.Contains(created, c) })
+// dueUnbinds returns the unbinds for a scan that has created some bindings. The keys of MQTT
+// filters are replaced by wider or narrower ones as their number changes. An old key stays if many
+// bindings were created, because clients may have subscribed meanwhile. If a few were enough,
+// steady subscribing would keep it forever.
+func dueUnbinds(unbinds, created []change, views [2]*view) (due []change) {
+	if len(created) > spareUnbinds {
+		unbinds = withoutReplaced(unbinds, created, views)
 	}
-	for _, old := range p.unbinds {
-		if isForMQTT(old) {
-			replaces := func(c change) bool { return isForMQTT(c) && eventtopic.Overlap(c.binding.Key, old.binding.Key) }
-			if left == 0 || slices.ContainsFunc(awaited, replaces) {
+	left := len(created) + spareUnbinds
+	for _, old := range unbinds {
+		if old.binding.Destination == relayPrefix+message.BridgeTopic {
+			if left == 0 {
 				continue
 			}
 			left--

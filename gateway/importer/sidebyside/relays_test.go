@@ -11,15 +11,16 @@ import (
 
 func relayBindings(topic, keys string) (changes []change) {
 	for key := range strings.FieldsSeq(keys) {
-		b := &importapi.Binding{Destination: relayPrefix + topic, Key: key}
+		b := &importapi.Binding{Source: "amq.topic", Destination: relayPrefix + topic, Key: key}
 		changes = append(changes, change{there, bindingItem(b), object{binding: b}})
 	}
 	return changes
 }
 
-func TestAKeyOfMQTTFiltersStaysUntilItsReplacementIsBound(t *testing.T) {
+func TestARelaysKeyStaysUntilItsReplacementIsBound(t *testing.T) {
 	t.Parallel()
 	const mqtt = message.BridgeTopic
+	views := [2]*view{{}, {}}
 	for name, row := range map[string]struct{ topic, created, refused, unwanted, want string }{
 		"wider":            {mqtt, "dev.#", "", "dev.1 app.1", "dev.1 app.1"},
 		"wider, refused":   {mqtt, "", "dev.#", "dev.1 dev.2 app.1", "app.1"},
@@ -31,16 +32,36 @@ func TestAKeyOfMQTTFiltersStaysUntilItsReplacementIsBound(t *testing.T) {
 		"one is refused":   {mqtt, "dev.1", "dev.2", "dev.# app.#", "app.#"},
 		"others refused":   {mqtt, "dev.1", strings.Repeat("app.1 ", 900), "dev.#", "dev.#"},
 		"many unbinds":     {mqtt, "b", "", strings.Repeat("a ", 900), strings.Repeat("a ", 1+spareUnbinds)},
-		"of another topic": {"orders", "", "dev.1", "dev.#", "dev.#"},
+		"of another topic": {"orders", "", "dev.*", "dev.1 app.1", "app.1"},
 	} {
 		created := relayBindings(row.topic, row.created)
-		p := relayPlan{bindings: slices.Concat(created, relayBindings(row.topic, row.refused)), unbinds: relayBindings(row.topic, row.unwanted)}
+		unbinds := withoutReplaced(relayBindings(row.topic, row.unwanted), relayBindings(row.topic, row.refused), views)
 		var keys []string
-		for _, c := range p.dueUnbinds(created) {
+		for _, c := range dueUnbinds(unbinds, created, views) {
 			keys = append(keys, c.binding.Key)
 		}
 		if !slices.Equal(keys, strings.Fields(row.want)) {
 			t.Errorf("%s: the scan unbinds %q, want %q", name, keys, row.want)
+		}
+	}
+}
+
+func TestKeysSeparateBindingsOnlyOnExchangesThatRouteByKey(t *testing.T) {
+	t.Parallel()
+	v := &view{objects: map[item]object{}}
+	for name, kind := range map[string]string{"events": "topic", "jobs": "direct", "direct": "fanout", "typed": "headers"} {
+		v.objects[exchangeItem(name)] = object{exchange: &importapi.Exchange{Name: name, Type: kind}}
+	}
+	for source, want := range map[string]bool{
+		"events": false, "jobs": false, "amq.topic": false, "amq.direct": false,
+		"direct": true, "typed": true, "amq.fanout": true, "amq.match": true,
+	} {
+		a := &importapi.Binding{Source: source, Destination: "q", Key: "a"}
+		if got := v.mayShareMessages(a, &importapi.Binding{Source: source, Destination: "q", Key: "b"}); got != want {
+			t.Errorf("%s: got %t for different keys", source, got)
+		}
+		if v.mayShareMessages(a, &importapi.Binding{Source: source, Destination: "other", Key: "a"}) {
+			t.Errorf("%s: a binding of another queue counts as a replacement", source)
 		}
 	}
 }
