@@ -79,7 +79,7 @@ type receipt struct {
 	handled   bool
 	rejected  bool
 	missedBy  *visit    // has waited too long while it was ready
-	missedAt  time.Time // when that wait began
+	isAwaited bool      // the reader of the dead letters has waited too
 	fresh     int       // deliveries that were marked as the first
 	settled   time.Time // when the broker confirmed its acknowledgement
 	settledBy *visit    // the connection that got that confirmation

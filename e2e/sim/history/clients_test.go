@@ -118,8 +118,9 @@ type client struct {
 	served   time.Time     // when it last had a confirm or a delivery, under mu
 	newest   time.Time     // when the newest message that it has got was sent, under mu
 
-	at     *harness.Broker    // the node of its last visit, under mu
-	hangUp context.CancelFunc // ends that visit, under mu
+	at      *harness.Broker    // the node of its last visit, under mu
+	hangUp  context.CancelFunc // ends that visit, under mu
+	current *visit             // that visit, under mu
 
 	unconfirmed []*message   // to be sent again
 	session     *state.State // of MQTT
@@ -213,7 +214,7 @@ func (c *client) visitOnce(ctx context.Context) error {
 	defer cancel()
 	v := c.newVisit(ctx)
 	c.mu.Lock()
-	c.at, c.hangUp = v.node, cancel
+	c.at, c.hangUp, c.current = v.node, cancel, v
 	c.mu.Unlock()
 	c.note("", "%s: connects to %s", c.name, v.node.Name)
 	if c.kind.takes && c.from == c.flow.name {

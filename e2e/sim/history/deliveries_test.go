@@ -26,7 +26,7 @@ func (v *visit) take(body []byte, isFirst bool) *message {
 	r := v.reader.receipt(m)
 	v.checkUnsettled(m, r)
 	// A dead letter waits while its reader is away, or for a redrive if it has found no place.
-	if r.missedBy != nil && (v.from == v.flow.name || v.began.Before(r.missedAt) && !v.flow.has(obstacles...)) {
+	if r.missedBy != nil && (v.from == v.flow.name || r.isAwaited && !v.flow.has(obstacles...)) {
 		v.wrong("late", "%s got %d, which was ready while %s waited %v and no worker got anything", v.name, m.number, r.missedBy.name, promptLimit)
 	}
 	v.checkAfterNoAck(m, isFirst)

@@ -65,8 +65,12 @@ func (v *visit) judgeWait(waiting context.Context, since time.Time, hasProof boo
 		return true
 	}
 	if v.judges(checkWaiting, isExcused) {
+		isAwaited := slices.ContainsFunc(v.clients, func(c *client) bool {
+			return c.from == f.deadQueue() && c.current != nil && c.current.began.Before(since) && c.current.ctx.Err() == nil
+		})
 		for _, r := range missed {
-			r.missedBy, r.missedAt = v, since // it is late if it ever comes, and else lost
+			r.isAwaited = r.isAwaited || isAwaited
+			r.missedBy = v // it is late if it ever comes, and else lost
 		}
 	}
 	return false
