@@ -249,13 +249,8 @@ func TestATopicDoesNotShareBindingsWithASourceQueueOfItsName(t *testing.T) {
 
 func TestAnOldBindingStaysWhileTheSourceRefusesItsReplacement(t *testing.T) {
 	j := withBoundTopic(t, nil, "")
-	j.here.put("users/worker", `{"password":"sesame","tags":""}`) // it has no topic permissions
-	j.here.put("permissions/shop/worker", `{"configure":".*","write":".*","read":".*"}`)
-	conn, err := amqp.Dial("amqp://worker:sesame@" + j.b.AMQP + "/shop")
-	must(t, err)
-	defer conn.Close()
-	ch := client.OpenChannel(t, conn)
-	_, err = ch.QueueDeclare("private", false, false, true, false, nil)
+	ch := j.here.asWorker()
+	_, err := ch.QueueDeclare("private", false, false, true, false, nil)
 	must(t, err)
 	bind := func(key string) {
 		j.inShop("topic bind paid amq.topic "+key, 0)
@@ -288,4 +283,38 @@ func TestAnOldBindingStaysWhileTheSourceRefusesItsReplacement(t *testing.T) {
 	wantKeys("order.1")
 	j.there.remove("topic-permissions/shop/mover/amq.topic")
 	wantKeys("order.*")
+}
+
+func TestAPostponedUnbindOfATransientBindingSurvivesTheImporter(t *testing.T) {
+	j := withBoundTopic(t, nil, "")
+	ch := j.here.asWorker()
+	must(t, ch.ExchangeDeclare("brief", "topic", false, false, false, false, nil))
+	first := j.there.follow(j.b, "-both")
+	first.soonSays(t, "both sides are joined")
+	must(t, ch.QueueBind("billing", "order.1", "brief", false, nil))
+	j.there.awaitBinding("billing", "order.1")
+	j.there.put("topic-permissions/shop/mover", `{"exchange":"brief","write":".*","read":"^order.1$"}`)
+	must(t, errors.Join(ch.QueueBind("billing", "order.*", "brief", false, nil), ch.QueueUnbind("billing", "order.1", "brief", nil)))
+	time.Sleep(time.Minute)
+	first.cancel()
+	first.ends(t, 1, "it is refused at the source")
+	defer j.join("")()
+	time.Sleep(time.Minute)
+	if j.here.hasBinding("billing", "order.1") || !j.there.hasBinding("billing", "order.1") {
+		t.Error("the unbind was undone, or has not waited")
+	}
+	j.there.remove("topic-permissions/shop/mover/brief")
+	if time.Sleep(time.Minute); j.there.hasBinding("billing", "order.1") {
+		t.Error("the old key stays although the new one is accepted")
+	}
+}
+
+// asWorker opens a channel as a user that has no topic permissions, unlike the importer's.
+func (s rabbitSide) asWorker() *amqp.Channel {
+	s.put("users/worker", `{"password":"sesame","tags":""}`)
+	s.put("permissions/shop/worker", `{"configure":".*","write":".*","read":".*"}`)
+	conn, err := amqp.Dial("amqp://worker:sesame@" + s.amqp + "/shop")
+	must(s.t, err)
+	s.t.Cleanup(func() { conn.Close() })
+	return client.OpenChannel(s.t, conn)
 }

@@ -48,8 +48,10 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	wasRefused := s.refusals
 	s.refusals = map[item]refusal{}
 	var failure error
-	step := func(changes []change, do func(context.Context, change) error, done func(change)) {
-		changes = slices.DeleteFunc(slices.Clone(changes), func(c change) bool { // the plan is read again
+	// step applies changes, and returns those that are still to be made.
+	step := func(planned []change, do func(context.Context, change) error, done func(change)) (left []change) {
+		isDone := map[item]bool{}
+		changes := slices.DeleteFunc(slices.Clone(planned), func(c change) bool { // the plan is read again
 			r, was := wasRefused[c.item]
 			if was = was && (failure != nil || time.Since(r.at) < refusedPause); was {
 				s.refusals[c.item] = r
@@ -61,6 +63,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 		for i, c := range changes {
 			switch status := statusOf(errs[i]); {
 			case errs[i] == nil:
+				isDone[c.item] = true
 				done(c)
 			case status == http.StatusNotFound: // the binding's source or destination was just deleted
 			case status == 0, importapi.IsTransient(status) && status != http.StatusInternalServerError: // one bad object can cause a 500
@@ -69,6 +72,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 				s.refusals[c.item] = refusal{conflict{c.object, fmt.Sprintf("it is refused %v: %v", c.on, errs[i])}, time.Now()}
 			}
 		}
+		return slices.DeleteFunc(slices.Clone(planned), func(c change) bool { return isDone[c.item] })
 	}
 	agree := func(c change) {
 		s.planner.madeOn[c.item] = c.on
@@ -88,7 +92,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 		s.planner.written[c.item] = wasWritten[c.item]
 	}
 	var bound []change
-	step(p.bindings, s.create, func(c change) {
+	unbound := step(p.bindings, s.create, func(c change) {
 		s.planner.madeOn[c.item], bound = c.on, append(bound, c)
 		views[c.on].bindings = append(views[c.on].bindings, *c.binding) // no message has to wait for this binding
 		if s.planner.written[c.item]++; s.planner.written[c.item] >= writesMax {
@@ -99,27 +103,34 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	for _, c := range s.readBack(ctx, bound) {
 		agree(c)
 	}
-	step(p.proxyQueueBindings, s.bindProxyQueue, func(change) {})
+	unboundProxies := step(p.proxyQueueBindings, s.bindProxyQueue, func(change) {})
 	p.proxyQueueUnbinds = slices.DeleteFunc(p.proxyQueueUnbinds, func(c change) bool {
 		original, _ := originalOf(c.binding.Destination)
 		return c.on == here && !s.stability.trusts(original)
 	})
-	step(withoutReplaced(p.proxyQueueUnbinds, s.refused(p.proxyQueueBindings), views), s.delete, func(change) {})
+	step(withoutReplaced(p.proxyQueueUnbinds, unboundProxies, views), s.delete, func(change) {})
 	relays := s.planRelays(views, p.exchanges)
 	s.noteMissingBindings(relays)
 	var declared []string
 	step(relays.queues, s.createForRelay, func(c change) { declared = append(declared, c.queue.Name) })
 	var rebound []change
-	step(relays.bindings, s.createForRelay, func(c change) { rebound = append(rebound, c) })
+	unboundRelays := step(relays.bindings, s.createForRelay, func(c change) { rebound = append(rebound, c) })
 	s.noteLostBindings(rebound, views[there])
 	s.planner.agreed.rememberRelayBindings(views[there], relays)
-	step(dueUnbinds(withoutReplaced(relays.unbinds, s.refused(relays.bindings), views), rebound, views), s.delete, func(change) {})
+	step(dueUnbinds(withoutReplaced(relays.unbinds, unboundRelays, views), rebound, views), s.delete, func(change) {})
 	s.noteDeclaredRelays(declared)
-	deletions, err := s.confirmDeletions(ctx, withoutReplaced(p.deletions, s.refused(p.bindings), views))
+	deletions, err := s.confirmDeletions(ctx, p.deletions)
 	if err == nil && slices.ContainsFunc(deletions, func(c change) bool { return c.on == here && c.isDurable }) {
 		err = s.checkAdmitted(ctx)
 	}
 	failure = cmp.Or(failure, err)
+	deletions = slices.DeleteFunc(deletions, func(c change) bool {
+		waits := failure == nil && c.isReplacedBy(unbound, views)
+		if waits { // store even a transient binding, which would otherwise look new after a reconnect
+			s.planner.agreed.add(c.version, true)
+		}
+		return waits
+	})
 	step(deletions, s.delete, func(c change) {
 		s.planner.agreed.remove(c.version)
 		if c.isDurable && c.binding == nil {
@@ -135,24 +146,17 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	return cmp.Or(failure, s.planner.agreed.save(ctx))
 }
 
-// refused returns the planned bindings that a broker has rejected, and may accept later.
-func (s *session) refused(bindings []change) (refused []change) {
-	for _, c := range bindings {
-		if _, is := s.refusals[c.item]; is && !c.binding.IsInexact {
-			refused = append(refused, c)
-		}
-	}
-	return refused
+// isReplacedBy reports whether an unbind must wait, because an awaited binding may match the same
+// messages. A client that changes a key binds first and unbinds afterwards, so it expects to miss
+// nothing. An inexact binding is never copied, so nothing waits for it.
+func (c change) isReplacedBy(awaited []change, views [2]*view) bool {
+	return c.binding != nil && slices.ContainsFunc(awaited, func(next change) bool {
+		return next.on == c.on && !next.binding.IsInexact && views[c.on].mayShareMessages(next.binding, c.binding)
+	})
 }
 
-// withoutReplaced postpones each unbind whose messages an awaited binding may match. A client that
-// changes a key binds first and unbinds afterwards, so it expects to miss nothing.
-func withoutReplaced(deletions, awaited []change, views [2]*view) []change {
-	return slices.DeleteFunc(slices.Clone(deletions), func(old change) bool {
-		return old.binding != nil && slices.ContainsFunc(awaited, func(c change) bool {
-			return c.on == old.on && views[c.on].mayShareMessages(c.binding, old.binding)
-		})
-	})
+func withoutReplaced(unbinds, awaited []change, views [2]*view) []change {
+	return slices.DeleteFunc(slices.Clone(unbinds), func(c change) bool { return c.isReplacedBy(awaited, views) })
 }
 
 // checkAdmitted fails while the source is deleting the vhost, because that must not delete anything
