@@ -1,7 +1,6 @@
 package imports_test
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -254,16 +253,16 @@ func TestAnOldBindingStaysWhileTheSourceRefusesItsReplacement(t *testing.T) {
 	must(t, err)
 	bind := func(key string) {
 		j.inShop("topic bind paid amq.topic "+key, 0)
-		must(t, errors.Join(ch.QueueBind("billing", key, "amq.topic", false, nil), ch.QueueBind("private", key, "amq.topic", false, nil)))
+		must(t, ch.QueueBind("private", key, "amq.topic", false, nil))
 	}
 	unbind := func(key string) {
 		j.inShop("topic unbind paid amq.topic "+key, 0)
-		must(t, errors.Join(ch.QueueUnbind("billing", key, "amq.topic", nil), ch.QueueUnbind("private", key, "amq.topic", nil)))
+		must(t, ch.QueueUnbind("private", key, "amq.topic", nil))
 	}
 	wantKeys := func(want ...string) {
 		t.Helper()
 		time.Sleep(time.Minute)
-		for _, name := range []string{"polylog.to.topic.paid", "billing", "polylog.for.private"} {
+		for _, name := range []string{"polylog.to.topic.paid", "polylog.for.private"} {
 			for _, key := range []string{"order.1", "order.*", "other"} {
 				if has := j.there.hasBinding(name, key); has != slices.Contains(want, key) {
 					t.Errorf("%s has the key %s: %t; want the keys %q", name, key, has, want)
@@ -283,30 +282,6 @@ func TestAnOldBindingStaysWhileTheSourceRefusesItsReplacement(t *testing.T) {
 	wantKeys("order.1")
 	j.there.remove("topic-permissions/shop/mover/amq.topic")
 	wantKeys("order.*")
-}
-
-func TestAPostponedUnbindOfATransientBindingSurvivesTheImporter(t *testing.T) {
-	j := withBoundTopic(t, nil, "")
-	ch := j.here.asWorker()
-	must(t, ch.ExchangeDeclare("brief", "topic", false, false, false, false, nil))
-	first := j.there.follow(j.b, "-both")
-	first.soonSays(t, "both sides are joined")
-	must(t, ch.QueueBind("billing", "order.1", "brief", false, nil))
-	j.there.awaitBinding("billing", "order.1")
-	j.there.put("topic-permissions/shop/mover", `{"exchange":"brief","write":".*","read":"^order.1$"}`)
-	must(t, errors.Join(ch.QueueBind("billing", "order.*", "brief", false, nil), ch.QueueUnbind("billing", "order.1", "brief", nil)))
-	time.Sleep(time.Minute)
-	first.cancel()
-	first.ends(t, 1, "it is refused at the source")
-	defer j.join("")()
-	time.Sleep(time.Minute)
-	if j.here.hasBinding("billing", "order.1") || !j.there.hasBinding("billing", "order.1") {
-		t.Error("the unbind was undone, or has not waited")
-	}
-	j.there.remove("topic-permissions/shop/mover/brief")
-	if time.Sleep(time.Minute); j.there.hasBinding("billing", "order.1") {
-		t.Error("the old key stays although the new one is accepted")
-	}
 }
 
 // asWorker opens a channel as a user that has no topic permissions, unlike the importer's.

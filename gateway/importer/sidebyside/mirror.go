@@ -12,6 +12,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/migration/importapi"
 	"github.com/polylog-broker/polylog/logstore"
+	"github.com/polylog-broker/polylog/viewlayer/eventtopic"
 )
 
 const (
@@ -92,7 +93,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 		s.planner.written[c.item] = wasWritten[c.item]
 	}
 	var bound []change
-	unbound := step(p.bindings, s.create, func(c change) {
+	step(p.bindings, s.create, func(c change) {
 		s.planner.madeOn[c.item], bound = c.on, append(bound, c)
 		views[c.on].bindings = append(views[c.on].bindings, *c.binding) // no message has to wait for this binding
 		if s.planner.written[c.item]++; s.planner.written[c.item] >= writesMax {
@@ -124,13 +125,6 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 		err = s.checkAdmitted(ctx)
 	}
 	failure = cmp.Or(failure, err)
-	deletions = slices.DeleteFunc(deletions, func(c change) bool {
-		waits := failure == nil && c.isReplacedBy(unbound, views)
-		if waits { // store even a transient binding, which would otherwise look new after a reconnect
-			s.planner.agreed.add(c.version, true)
-		}
-		return waits
-	})
 	step(deletions, s.delete, func(c change) {
 		s.planner.agreed.remove(c.version)
 		if c.isDurable && c.binding == nil {
@@ -146,17 +140,21 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	return cmp.Or(failure, s.planner.agreed.save(ctx))
 }
 
-// isReplacedBy reports whether an unbind must wait, because an awaited binding may match the same
-// messages. A client that changes a key binds first and unbinds afterwards, so it expects to miss
-// nothing. An inexact binding is never copied, so nothing waits for it.
-func (c change) isReplacedBy(awaited []change, views [2]*view) bool {
-	return c.binding != nil && slices.ContainsFunc(awaited, func(next change) bool {
-		return next.on == c.on && !next.binding.IsInexact && views[c.on].mayShareMessages(next.binding, c.binding)
-	})
-}
-
+// withoutReplaced postpones each unbind whose messages an awaited binding may match. A client that
+// changes a key binds first and unbinds afterwards, so it expects to miss nothing. An inexact
+// binding is never copied, so nothing waits for it.
+//
+// This suits only relays and proxy queues, whose bindings are copied in one direction. Elsewhere a
+// kept binding could be copied back, or be deleted after a client has bound it again.
 func withoutReplaced(unbinds, awaited []change, views [2]*view) []change {
-	return slices.DeleteFunc(slices.Clone(unbinds), func(c change) bool { return c.isReplacedBy(awaited, views) })
+	return slices.DeleteFunc(slices.Clone(unbinds), func(c change) bool {
+		old, usesKeys := c.binding, views[c.on].routesByKey(c.binding.Source)
+		return slices.ContainsFunc(awaited, func(next change) bool {
+			b := next.binding
+			return next.on == c.on && b.Source == old.Source && b.Destination == old.Destination && !b.IsInexact &&
+				(!usesKeys || eventtopic.Overlap(b.Key, old.Key))
+		})
+	})
 }
 
 // checkAdmitted fails while the source is deleting the vhost, because that must not delete anything

@@ -56,11 +56,16 @@ func TestKeysSeparateBindingsOnlyOnExchangesThatRouteByKey(t *testing.T) {
 		"events": false, "jobs": false, "amq.topic": false, "amq.direct": false,
 		"direct": true, "typed": true, "amq.fanout": true, "amq.match": true,
 	} {
-		a := &importapi.Binding{Source: source, Destination: "q", Key: "a"}
-		if got := v.mayShareMessages(a, &importapi.Binding{Source: source, Destination: "q", Key: "b"}); got != want {
-			t.Errorf("%s: got %t for different keys", source, got)
+		waits := func(destination, key string) bool {
+			bound := func(destination, key string) []change {
+				return []change{{on: there, object: object{binding: &importapi.Binding{Source: source, Destination: destination, Key: key}}}}
+			}
+			return len(withoutReplaced(bound("q", "a"), bound(destination, key), [2]*view{v, v})) == 0
 		}
-		if v.mayShareMessages(a, &importapi.Binding{Source: source, Destination: "other", Key: "a"}) {
+		if got := waits("q", "b"); got != want {
+			t.Errorf("%s: waits for a different key: %t", source, got)
+		}
+		if waits("other", "a") {
 			t.Errorf("%s: a binding of another queue counts as a replacement", source)
 		}
 	}

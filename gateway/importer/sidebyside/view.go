@@ -12,7 +12,6 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/importer/rabbitnodes"
 	"github.com/polylog-broker/polylog/gateway/migration/importapi"
-	"github.com/polylog-broker/polylog/viewlayer/eventtopic"
 	"github.com/polylog-broker/polylog/viewlayer/feed"
 )
 
@@ -178,19 +177,13 @@ func (v *view) has(i item) bool {
 
 func (v *view) hasExchange(name string) bool { return isBuiltIn(name) || v.has(exchangeItem(name)) }
 
-// mayShareMessages reports whether two bindings may route the same message to one destination.
-func (v *view) mayShareMessages(a, b *importapi.Binding) bool {
-	if a.Source != b.Source || a.Destination != b.Destination || a.DestinationType != b.DestinationType {
-		return false
-	}
-	if eventtopic.Overlap(a.Key, b.Key) {
-		return true
-	}
-	kind := strings.TrimPrefix(a.Source, "amq.")
-	if x := v.objects[exchangeItem(a.Source)].exchange; x != nil {
+// routesByKey reports whether a binding's key decides which of an exchange's messages it matches.
+func (v *view) routesByKey(exchange string) bool {
+	kind := strings.TrimPrefix(exchange, "amq.")
+	if x := v.objects[exchangeItem(exchange)].exchange; x != nil {
 		kind = x.Type
 	}
-	return kind != "topic" && kind != "direct"
+	return kind == "topic" || kind == "direct"
 }
 
 // isMirrored reports whether an exchange's bindings are copied. Each broker writes its own events
