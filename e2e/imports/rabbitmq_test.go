@@ -53,7 +53,12 @@ func (s rabbitSide) furnish(queues map[string]amqp.Table) *amqp.Channel {
 
 func (s rabbitSide) channel() *amqp.Channel {
 	s.t.Helper()
-	conn, err := amqp.Dial("amqp://mover:" + sourcePassword + "@" + s.amqp + "/shop")
+	return s.channelOf("mover:" + sourcePassword)
+}
+
+func (s rabbitSide) channelOf(login string) *amqp.Channel {
+	s.t.Helper()
+	conn, err := amqp.Dial("amqp://" + login + "@" + s.amqp + "/shop")
 	must(s.t, err)
 	s.t.Cleanup(func() { conn.Close() })
 	ch := client.OpenChannel(s.t, conn)

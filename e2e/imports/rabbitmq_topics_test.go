@@ -288,8 +288,5 @@ func TestAnOldBindingStaysWhileTheSourceRefusesItsReplacement(t *testing.T) {
 func (s rabbitSide) asWorker() *amqp.Channel {
 	s.put("users/worker", `{"password":"sesame","tags":""}`)
 	s.put("permissions/shop/worker", `{"configure":".*","write":".*","read":".*"}`)
-	conn, err := amqp.Dial("amqp://worker:sesame@" + s.amqp + "/shop")
-	must(s.t, err)
-	s.t.Cleanup(func() { conn.Close() })
-	return client.OpenChannel(s.t, conn)
+	return s.channelOf("worker:sesame")
 }

@@ -18,6 +18,8 @@ import (
 
 // These steps finish a migration that has run with -both.
 
+const nextSteps = "either fix the cause and run -finish again, or resume with -follow -both"
+
 // runFinish implements -finish, whether or not the brokers were joined.
 func (r *RabbitMQ) runFinish(ctx context.Context, began time.Time) (importer.Summary, error) {
 	joined, err := r.dismantle(ctx)
@@ -37,8 +39,7 @@ func (r *RabbitMQ) runFinish(ctx context.Context, began time.Time) (importer.Sum
 		err = r.checkDepths(ctx)
 	}
 	if r.wasJoined && (err != nil || len(r.Left()) > 0) {
-		r.Warn("the migration is NOT finished, and no messages are forwarded now; keep the source running, " +
-			"and either fix the cause and run -finish again, or resume with -follow -both")
+		r.Warn("the migration is NOT finished, and no messages are forwarded now; keep the source running, and " + nextSteps)
 	}
 	return summary, err
 }
@@ -164,8 +165,8 @@ func (r *RabbitMQ) forgetEmpty(ctx context.Context, joined []string) {
 // connections can lack a client for that long.
 const connectionsLag = 6 * time.Second
 
-// part reports the clients that are still at the source. It finishes the migration of the vhosts
-// that have none.
+// part reports the clients, queues and bindings that are still only at the source. It finishes the
+// migration of the vhosts that have none.
 func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
 	if len(joined) == 0 {
 		return nil
@@ -203,7 +204,9 @@ func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
 			r.Leave("the clients of "+vhostObject(vhost), fmt.Errorf("these are still at the source, and are now cut off from the others: %s; migrate or stop them", importer.SomeOf(names)))
 			continue
 		}
-		deserted = append(deserted, vhost)
+		if r.hasAllRoutes(ctx, vhost, true) {
+			deserted = append(deserted, vhost)
+		}
 	}
 	// The waits above are long, and a migration whose source still gets messages must stay resumable.
 	if err := cmp.Or(r.eachStream(ctx, r.checkCopied), r.checkDepths(ctx)); err != nil {
@@ -219,6 +222,19 @@ func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
 		r.Sayf("%s is no longer joined with the source", vhostObject(vhost))
 	}
 	return nil
+}
+
+// hasAllRoutes reports whether the broker that stays has all the queues and bindings of a vhost. It
+// lists the others as skipped.
+func (r *RabbitMQ) hasAllRoutes(ctx context.Context, vhost string, isFinished bool) bool {
+	uncopied, err := r.bridge.Uncopied(ctx, vhost, isFinished)
+	if err != nil {
+		r.Leave("the bindings of "+vhostObject(vhost), fmt.Errorf("cannot compare them: %w", err))
+	}
+	for _, object := range slices.Sorted(maps.Keys(uncopied)) {
+		r.Leave(object, errors.New(uncopied[object]))
+	}
+	return err == nil && len(uncopied) == 0
 }
 
 func (r *RabbitMQ) warnOfRollback(ctx context.Context, vhost string) error {
@@ -246,6 +262,10 @@ func (r *RabbitMQ) giveUp(ctx context.Context) (importer.Summary, error) {
 	}
 	r.joins = &joins{names: joined}
 	for _, vhost := range joined {
+		if !r.hasAllRoutes(ctx, vhost, false) {
+			r.Warn("the migration of " + vhostObject(vhost) + " is NOT rolled back, and no messages are forwarded now; " + nextSteps)
+			continue
+		}
 		if err := r.bridge.Forget(ctx, vhost, false); err != nil {
 			return nil, err
 		}

@@ -85,10 +85,15 @@ type cause struct {
 	at   End
 }
 
-// hinderedBy returns, for each queue, the name of a conflict on a route to that queue.
-func hinderedBy(conflicts []conflict, views [2]*view, vhost string) map[string]string {
+// hinderedBy returns, for each queue, the name of a conflict on a route to that queue, or else of a
+// binding that could not be copied.
+func hinderedBy(conflicts []conflict, unbound []change, views [2]*view, vhost string) map[string]string {
 	var causes []cause
 	slices.SortFunc(conflicts, func(a, b conflict) int { return cmp.Compare(a.version, b.version) }) // sort, so that the same cause is reported each time
+	slices.SortFunc(unbound, func(a, b change) int { return cmp.Compare(a.version, b.version) })
+	for _, c := range unbound {
+		conflicts = append(conflicts, conflict{object: c.object})
+	}
 	for _, c := range conflicts {
 		switch {
 		case c.binding != nil:
@@ -158,7 +163,7 @@ func (s *session) noteConflicts(views [2]*view) {
 	for _, r := range s.refusals {
 		all = append(all, r.conflict)
 	}
-	conflicts, hindered := reasonsOf(all, s.name), hinderedBy(all, views, s.name)
+	conflicts, hindered := reasonsOf(all, s.name), hinderedBy(all, s.unbound, views, s.name)
 	onlyHere, misbound := s.streamsOnlyHere(views), inexactProxyQueues(views)
 	omitted := append(s.omittedIn(views[there]), s.excludedTopics(views)...)
 	s.mu.Lock()

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/links/pump"
@@ -82,6 +83,50 @@ func (s side) awaitUnlocked(ctx context.Context) error {
 // Clients returns the connections that the source still has in a vhost.
 func (b *Bridge) Clients(ctx context.Context, name string) ([]importapi.Client, error) {
 	return b.vhost(name).clients(ctx)
+}
+
+// survey reads the agreed state and both topologies while no importer runs. The state is nil after
+// an error, and if Recall finds none.
+func (v *vhost) survey(ctx context.Context) (stored *agreed, views [2]*view, err error) {
+	m, err := v.Recall(ctx, v.name)
+	if m == nil {
+		return nil, views, err
+	}
+	for _, w := range bothSides {
+		if views[w], err = v.view(ctx, w); err != nil {
+			return nil, views, err
+		}
+	}
+	return m.stored, views, nil
+}
+
+// Uncopied returns the queues and bindings that an importer has yet to copy to the broker that
+// stays, with advice for each. That broker would drop their messages without an error.
+//
+// Only lasting objects count. Clients redeclare the others, and the agreed state does not show
+// whether one that is not durable is new or was deleted.
+func (b *Bridge) Uncopied(ctx context.Context, name string, isFinished bool) (map[string]string, error) {
+	stored, views, err := b.vhost(name).survey(ctx)
+	if stored == nil {
+		return nil, err
+	}
+	stays := there
+	if isFinished {
+		stays = here
+	}
+	p := (&planner{agreed: stored}).plan(views, time.Now(), func(where, string) usage { return usage{} })
+	uncopied := map[string]string{}
+	for _, c := range slices.Concat(p.queues, p.bindings) {
+		destination := c.item
+		if c.binding != nil {
+			destination = destinationItem(c.binding)
+		}
+		isTemporary := !views[stays].has(destination) && views[stays.other()].objects[destination].isTemporary()
+		if c.on == stays && c.isDurable && !isTemporary {
+			uncopied[c.name(name)] = fmt.Sprintf("it exists only %v, so its messages would be dropped; create it %v, or delete it %[1]v", stays.other(), stays)
+		}
+	}
+	return uncopied, nil
 }
 
 // Forget removes a vhost's relays, then its report and agreed state from the node, and then the

@@ -51,29 +51,33 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	var failure error
 	// step applies changes, and returns those that are still to be made.
 	step := func(planned []change, do func(context.Context, change) error, done func(change)) (left []change) {
-		isDone := map[item]bool{}
-		changes := slices.DeleteFunc(slices.Clone(planned), func(c change) bool { // the plan is read again
-			r, was := wasRefused[c.item]
-			if was = was && (failure != nil || time.Since(r.at) < refusedPause); was {
-				s.refusals[c.item] = r
+		var changes []change
+		for _, c := range planned {
+			switch r, was := wasRefused[c.item]; {
+			case was && (failure != nil || time.Since(r.at) < refusedPause):
+				s.refusals[c.item], left = r, append(left, c)
+			case failure != nil, c.on == there && views[there].outage(c.queueName()) != "":
+				left = append(left, c)
+			default:
+				changes = append(changes, c)
 			}
-			return was || failure != nil || c.on == there && views[there].outage(c.queueName()) != ""
-		})
+		}
 		errs := make([]error, len(changes))
 		logstore.InParallel(nil, changesAtOnce, len(changes), func(i int) { errs[i] = do(ctx, changes[i]) })
 		for i, c := range changes {
 			switch status := statusOf(errs[i]); {
 			case errs[i] == nil:
-				isDone[c.item] = true
 				done(c)
+				continue
 			case status == http.StatusNotFound: // the binding's source or destination was just deleted
 			case status == 0, importapi.IsTransient(status) && status != http.StatusInternalServerError: // one bad object can cause a 500
 				failure = cmp.Or(failure, errs[i])
 			default:
 				s.refusals[c.item] = refusal{conflict{c.object, fmt.Sprintf("it is refused %v: %v", c.on, errs[i])}, time.Now()}
 			}
+			left = append(left, c)
 		}
-		return slices.DeleteFunc(slices.Clone(planned), func(c change) bool { return isDone[c.item] })
+		return left
 	}
 	agree := func(c change) {
 		s.planner.madeOn[c.item] = c.on
@@ -93,7 +97,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 		s.planner.written[c.item] = wasWritten[c.item]
 	}
 	var bound []change
-	step(p.bindings, s.create, func(c change) {
+	s.unbound = step(p.bindings, s.create, func(c change) {
 		s.planner.madeOn[c.item], bound = c.on, append(bound, c)
 		views[c.on].bindings = append(views[c.on].bindings, *c.binding) // no message has to wait for this binding
 		if s.planner.written[c.item]++; s.planner.written[c.item] >= writesMax {
@@ -118,7 +122,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	unboundRelays := step(relays.bindings, s.createForRelay, func(c change) { rebound = append(rebound, c) })
 	s.noteLostBindings(rebound, views[there])
 	s.planner.agreed.rememberRelayBindings(views[there], relays)
-	step(dueUnbinds(withoutReplaced(relays.unbinds, unboundRelays, views), rebound, views), s.delete, func(change) {})
+	step(dueUnbinds(relays.unbinds, unboundRelays, rebound, views), s.delete, func(change) {})
 	s.noteDeclaredRelays(declared)
 	deletions, err := s.confirmDeletions(ctx, p.deletions)
 	if err == nil && slices.ContainsFunc(deletions, func(c change) bool { return c.on == here && c.isDurable }) {

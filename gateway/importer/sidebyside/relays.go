@@ -118,16 +118,15 @@ func (b *Bridge) planRelays(views [2]*view, created []change) (p relayPlan) {
 // hundreds would delay the next scan, and so the messages of new subscribers.
 const spareUnbinds = 64
 
-// dueUnbinds returns the unbinds for a scan that has created some bindings. The keys of MQTT
-// filters are replaced by wider or narrower ones as their number changes. An old key stays if many
-// bindings were created, because clients may have subscribed meanwhile. If a few were enough,
-// steady subscribing would keep it forever.
-func dueUnbinds(unbinds, created []change, views [2]*view) (due []change) {
+// dueUnbinds returns the relays' unbinds that this scan may make. An old key stays while a binding
+// that overlaps it is missing. It also stays if many bindings were created, because that took long
+// enough for clients to bind more. If a few were enough, steady subscribing would keep it forever.
+func dueUnbinds(unbinds, missing, created []change, views [2]*view) (due []change) {
 	if len(created) > spareUnbinds {
-		unbinds = withoutReplaced(unbinds, created, views)
+		missing = slices.Concat(missing, created)
 	}
 	left := len(created) + spareUnbinds
-	for _, old := range unbinds {
+	for _, old := range withoutReplaced(unbinds, missing, views) {
 		if old.binding.Destination == relayPrefix+message.BridgeTopic {
 			if left == 0 {
 				continue

@@ -52,17 +52,11 @@ func (s *session) noteLostBindings(created []change, source *view) {
 
 // checkRelayBindings warns of the bindings that were lost after the last importer stopped.
 func (v *vhost) checkRelayBindings(ctx context.Context) error {
-	m, err := v.Recall(ctx, v.name)
-	if m == nil {
+	stored, views, err := v.survey(ctx)
+	if stored == nil {
 		return err
 	}
-	var views [2]*view
-	for _, w := range bothSides {
-		if views[w], err = v.view(ctx, w); err != nil {
-			return err
-		}
-	}
-	v.warnOfLostBindings(m.stored.lostAmong(v.planRelays(views, nil).bindings, views[there]))
+	v.warnOfLostBindings(stored.lostAmong(v.planRelays(views, nil).bindings, views[there]))
 	return nil
 }
 

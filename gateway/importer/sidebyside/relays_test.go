@@ -34,10 +34,9 @@ func TestARelaysKeyStaysUntilItsReplacementIsBound(t *testing.T) {
 		"many unbinds":     {mqtt, "b", "", strings.Repeat("a ", 900), strings.Repeat("a ", 1+spareUnbinds)},
 		"of another topic": {"orders", "", "dev.*", "dev.1 app.1", "app.1"},
 	} {
-		created := relayBindings(row.topic, row.created)
-		unbinds := withoutReplaced(relayBindings(row.topic, row.unwanted), relayBindings(row.topic, row.refused), views)
+		of := func(keys string) []change { return relayBindings(row.topic, keys) }
 		var keys []string
-		for _, c := range dueUnbinds(unbinds, created, views) {
+		for _, c := range dueUnbinds(of(row.unwanted), of(row.refused), of(row.created), views) {
 			keys = append(keys, c.binding.Key)
 		}
 		if !slices.Equal(keys, strings.Fields(row.want)) {

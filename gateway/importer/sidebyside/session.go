@@ -47,6 +47,7 @@ type session struct {
 	counter          counter
 	planner          planner
 	refusals         map[item]refusal
+	unbound          []change      // the bindings that the last poll could not copy
 	listed           time.Time     // when the source was last listed
 	listing          time.Duration // how long that took
 	warnedOfCapacity time.Time
