@@ -5,9 +5,10 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -17,23 +18,82 @@ import (
 
 // These tests are about the queues and bindings that an importer has not copied yet.
 
+// intercept puts a proxy in front of the source's API, which passes the requests that match a
+// pattern to handle. It returns the flags that an importer then needs.
+func (j *joinedSides) intercept(pattern string, handle func(w http.ResponseWriter, forward func())) (flags string) {
+	proxy, routes := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: j.there.http}), http.NewServeMux()
+	routes.Handle("/", proxy)
+	routes.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { handle(w, func() { proxy.ServeHTTP(w, r) }) })
+	api := httptest.NewServer(routes)
+	j.t.Cleanup(api.Close)
+	j.there.http = api.Listener.Addr().String()
+	return " -amqp amqp://" + j.source.AMQP
+}
+
 func TestFinishWaitsForQueuesAndBindingsThatOnlyTheSourceHas(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)
-	j := newJoinedSides(t, map[string]amqp.Table{"jobs": nil})
+	j := newJoinedSides(t, map[string]amqp.Table{"jobs": nil, "log": {"x-queue-type": "stream"}})
 	j.join("")()
 	ch := j.there.channel()
 	client.Declare(t, ch, "new", nil)
 	must(t, ch.QueueBind("jobs", "late", "events", false, nil))
 	must(t, ch.ExchangeBind("amq.fanout", "onward", "events", false, nil))
 	j.there.remove("connections/username/mover")
-	j.importSays("-finish", 1, "NOT finished", "queue 'new' in vhost 'shop': it exists only at the source",
+	j.importSays("-finish", 1, "nothing was finished", "only the source has the queue 'new' in vhost 'shop'",
 		"binding of 'events' to 'jobs' by 'late'", "binding of 'events' to 'amq.fanout' by 'onward'")
+	must(t, publishNumbered(j.there.channel(), "log", 0, 3)) // a finished stream would not get these
 	j.join("")()
 	j.finish()
 	if !j.here.hasBinding("jobs", "late") {
 		t.Error("the resumed importer has not copied the binding")
 	}
+}
+
+func TestFinishNoticesABindingThatIsMadeMeanwhile(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"jobs": nil})
+	j.join("")()
+	ch, source := j.there.channel(), j.there
+	bindAndLeave := sync.OnceFunc(func() {
+		must(t, ch.QueueBind("jobs", "late", "events", false, nil))
+		source.remove("connections/username/mover")
+	})
+	flags := j.intercept("GET /api/vhosts/shop/connections", func(_ http.ResponseWriter, forward func()) { bindAndLeave(); forward() })
+	j.importSays("-finish"+flags, 1, "NOT finished", "only the source has the binding of 'events' to 'jobs' by 'late'")
+}
+
+func TestAVhostWithASkippedStreamStaysJoined(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"jobs": nil})
+	j.join("")()
+	stream := amqp.Table{"x-queue-type": "stream"}
+	j.there.furnish(map[string]amqp.Table{"log": stream})
+	j.there.remove("connections/username/mover")
+	j.importSays("-finish", 1, "declare it here")
+	client.Declare(t, j.here.asWorker(), "log", stream)
+	j.importSays("-finish", 1, "only the source has the binding of 'events' to 'log'")
+}
+
+func TestAStoppedImporterRecordsItsLastCopies(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"jobs": nil})
+	isCopied := make(chan struct{})
+	flags := j.intercept("POST /api/bindings/", func(_ http.ResponseWriter, forward func()) {
+		forward()
+		close(isCopied)
+		time.Sleep(time.Second) // simulated; the response is still on its way when the importer stops
+	})
+	stop, ch := j.join(flags), j.here.asWorker()
+	must(t, ch.QueueBind("jobs", "brief", "events", false, nil))
+	<-isCopied
+	stop()
+	must(t, ch.QueueUnbind("jobs", "brief", "events", nil))
+	j.there.remove("connections/username/mover")
+	j.importSays("-finish"+flags, 0, "no longer joined")
 }
 
 func TestFinishIgnoresDeletedAndTemporaryObjects(t *testing.T) {
@@ -62,17 +122,13 @@ func TestARefusedBindingHoldsTheGateAndTheRollback(t *testing.T) {
 			sim.Only(t, 1)
 			j := newJoinedSides(t, map[string]amqp.Table{"jobs": nil, "mail": nil})
 			var isFixed atomic.Bool
-			proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: j.there.http})
-			api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if r.Method == http.MethodPost && strings.HasPrefix(r.URL.Path, "/api/bindings/") && !isFixed.Load() {
+			flags := j.intercept("POST /api/bindings/", func(w http.ResponseWriter, forward func()) {
+				if isFixed.Load() {
+					forward()
+				} else {
 					w.WriteHeader(status)
-					return
 				}
-				proxy.ServeHTTP(w, r)
-			}))
-			defer api.Close()
-			j.there.http = api.Listener.Addr().String()
-			flags := " -amqp amqp://" + j.source.AMQP
+			})
 			run := j.there.follow(j.b, "-both"+flags)
 			run.soonSays(t, "both sides are joined")
 			must(t, j.here.asWorker().QueueBind("jobs", "late", "events", false, nil))
@@ -80,7 +136,7 @@ func TestARefusedBindingHoldsTheGateAndTheRollback(t *testing.T) {
 			j.statusShows("queue jobs must wait", "fix the "+binding, "queue mail may move")
 			run.cancel()
 			run.ends(t, map[int]int{http.StatusInternalServerError: 1}[status]) // a 404 is no conflict
-			j.importSays("-finish -there .*"+flags, 1, "NOT rolled back", binding+" in vhost 'shop': it exists only here")
+			j.importSays("-finish -there .*"+flags, 1, "only Polylog has the "+binding)
 			isFixed.Store(true)
 			j.importSays("-finish -there .*"+flags, 0, "is rolled back")
 			if !j.there.hasBinding("jobs", "late") {

@@ -13,12 +13,11 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/importer"
 	"github.com/polylog-broker/polylog/gateway/importer/sidebyside"
+	"github.com/polylog-broker/polylog/gateway/migration/importapi"
 	"github.com/polylog-broker/polylog/internal/tick"
 )
 
 // These steps finish a migration that has run with -both.
-
-const nextSteps = "either fix the cause and run -finish again, or resume with -follow -both"
 
 // runFinish implements -finish, whether or not the brokers were joined.
 func (r *RabbitMQ) runFinish(ctx context.Context, began time.Time) (importer.Summary, error) {
@@ -39,7 +38,8 @@ func (r *RabbitMQ) runFinish(ctx context.Context, began time.Time) (importer.Sum
 		err = r.checkDepths(ctx)
 	}
 	if r.wasJoined && (err != nil || len(r.Left()) > 0) {
-		r.Warn("the migration is NOT finished, and no messages are forwarded now; keep the source running, and " + nextSteps)
+		r.Warn("the migration is NOT finished, and no messages are forwarded now; keep the source running, " +
+			"and either fix the cause and run -finish again, or resume with -follow -both")
 	}
 	return summary, err
 }
@@ -125,6 +125,9 @@ func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {
 		if wasJoined && !r.DryRun && r.There != nil && err == nil {
 			err = r.bridge.Drain(ctx, v.Name, r.Patience)
 		}
+		if wasJoined && (r.There == nil || !r.DryRun) && err == nil {
+			err = r.checkRoutes(ctx, v.Name)
+		}
 		if wasJoined && !r.DryRun && err == nil {
 			err = r.bridge.Dismantle(ctx, v.Name)
 		}
@@ -165,8 +168,8 @@ func (r *RabbitMQ) forgetEmpty(ctx context.Context, joined []string) {
 // connections can lack a client for that long.
 const connectionsLag = 6 * time.Second
 
-// part reports the clients, queues and bindings that are still only at the source. It finishes the
-// migration of the vhosts that have none.
+// part reports the clients that are still at the source. It finishes the migration of the vhosts
+// that have none, and no skipped queue.
 func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
 	if len(joined) == 0 {
 		return nil
@@ -204,7 +207,7 @@ func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
 			r.Leave("the clients of "+vhostObject(vhost), fmt.Errorf("these are still at the source, and are now cut off from the others: %s; migrate or stop them", importer.SomeOf(names)))
 			continue
 		}
-		if r.hasAllRoutes(ctx, vhost, true) {
+		if !r.hasLeftQueues(vhost) {
 			deserted = append(deserted, vhost)
 		}
 	}
@@ -213,6 +216,9 @@ func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
 		return err
 	}
 	for _, vhost := range deserted {
+		if err := r.checkRoutes(ctx, vhost); err != nil {
+			return err
+		}
 		if err := cmp.Or(r.notePast(ctx, file, vhost), r.bridge.NotePast(ctx, vhost)); err != nil {
 			return err
 		}
@@ -224,17 +230,30 @@ func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
 	return nil
 }
 
-// hasAllRoutes reports whether the broker that stays has all the queues and bindings of a vhost. It
-// lists the others as skipped.
-func (r *RabbitMQ) hasAllRoutes(ctx context.Context, vhost string, isFinished bool) bool {
-	uncopied, err := r.bridge.Uncopied(ctx, vhost, isFinished)
-	if err != nil {
-		r.Leave("the bindings of "+vhostObject(vhost), fmt.Errorf("cannot compare them: %w", err))
+func (r *RabbitMQ) hasLeftQueues(vhost string) bool {
+	for key := range r.defined {
+		if key[0] == vhost && (r.IsLeft(importapi.Object("queue", key[1], vhost)) || r.IsLeft(importapi.Object("stream", key[1], vhost))) {
+			return true
+		}
 	}
-	for _, object := range slices.Sorted(maps.Keys(uncopied)) {
-		r.Leave(object, errors.New(uncopied[object]))
+	return false
+}
+
+// checkRoutes fails if the broker that stays lacks some of a vhost's queues or bindings.
+func (r *RabbitMQ) checkRoutes(ctx context.Context, vhost string) error {
+	uncopied, err := r.bridge.Uncopied(ctx, vhost, r.There == nil)
+	if len(uncopied) == 0 {
+		return err
 	}
-	return err == nil && len(uncopied) == 0
+	has, lacks := "the source", "Polylog"
+	if r.There != nil {
+		has, lacks = lacks, has
+	}
+	for _, object := range uncopied {
+		r.WarnOnce("only %s has the %s", has, object)
+	}
+	return fmt.Errorf("%[2]s would drop the messages for the queues and bindings that only %[1]s has; "+
+		"resume with -follow -both to copy them, create them at %[2]s, or delete them at %[1]s", has, lacks)
 }
 
 func (r *RabbitMQ) warnOfRollback(ctx context.Context, vhost string) error {
@@ -262,10 +281,6 @@ func (r *RabbitMQ) giveUp(ctx context.Context) (importer.Summary, error) {
 	}
 	r.joins = &joins{names: joined}
 	for _, vhost := range joined {
-		if !r.hasAllRoutes(ctx, vhost, false) {
-			r.Warn("the migration of " + vhostObject(vhost) + " is NOT rolled back, and no messages are forwarded now; " + nextSteps)
-			continue
-		}
 		if err := r.bridge.Forget(ctx, vhost, false); err != nil {
 			return nil, err
 		}

@@ -101,11 +101,11 @@ func (v *vhost) survey(ctx context.Context) (stored *agreed, views [2]*view, err
 }
 
 // Uncopied returns the queues and bindings that an importer has yet to copy to the broker that
-// stays, with advice for each. That broker would drop their messages without an error.
+// stays.
 //
 // Only lasting objects count. Clients redeclare the others, and the agreed state does not show
 // whether one that is not durable is new or was deleted.
-func (b *Bridge) Uncopied(ctx context.Context, name string, isFinished bool) (map[string]string, error) {
+func (b *Bridge) Uncopied(ctx context.Context, name string, isFinished bool) (uncopied []string, err error) {
 	stored, views, err := b.vhost(name).survey(ctx)
 	if stored == nil {
 		return nil, err
@@ -115,7 +115,6 @@ func (b *Bridge) Uncopied(ctx context.Context, name string, isFinished bool) (ma
 		stays = here
 	}
 	p := (&planner{agreed: stored}).plan(views, time.Now(), func(where, string) usage { return usage{} })
-	uncopied := map[string]string{}
 	for _, c := range slices.Concat(p.queues, p.bindings) {
 		destination := c.item
 		if c.binding != nil {
@@ -123,9 +122,10 @@ func (b *Bridge) Uncopied(ctx context.Context, name string, isFinished bool) (ma
 		}
 		isTemporary := !views[stays].has(destination) && views[stays.other()].objects[destination].isTemporary()
 		if c.on == stays && c.isDurable && !isTemporary {
-			uncopied[c.name(name)] = fmt.Sprintf("it exists only %v, so its messages would be dropped; create it %v, or delete it %[1]v", stays.other(), stays)
+			uncopied = append(uncopied, c.name(name))
 		}
 	}
+	slices.Sort(uncopied)
 	return uncopied, nil
 }
 

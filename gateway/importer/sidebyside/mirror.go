@@ -34,6 +34,9 @@ type refusal struct {
 
 // mirror applies to each broker the changes that only the other one has. It adds the queues that it
 // declares to the views. A rejected change becomes a conflict, and not an error.
+//
+// When ctx ends, the changes in progress are still completed and recorded. A copy that is missing
+// from the agreed state would look new once its original is deleted.
 func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	defer func() {
 		s.mu.Lock()
@@ -43,7 +46,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	p := s.planner.plan(views, time.Now(), s.usageOf)
 	// The plan has removed a restored queue's bindings from the agreed state. If that were not stored
 	// first, a crash would make them look deleted.
-	if err := s.planner.agreed.save(ctx); err != nil {
+	if err := s.planner.agreed.save(s.grace); err != nil {
 		return err
 	}
 	wasRefused := s.refusals
@@ -63,7 +66,11 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 			}
 		}
 		errs := make([]error, len(changes))
-		logstore.InParallel(nil, changesAtOnce, len(changes), func(i int) { errs[i] = do(ctx, changes[i]) })
+		logstore.InParallel(nil, changesAtOnce, len(changes), func(i int) {
+			if errs[i] = ctx.Err(); errs[i] == nil {
+				errs[i] = do(s.grace, changes[i])
+			}
+		})
 		for i, c := range changes {
 			switch status := statusOf(errs[i]); {
 			case errs[i] == nil:
@@ -105,7 +112,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 				"so it may match other messages", c.on)}, time.Now()}
 		}
 	})
-	for _, c := range s.readBack(ctx, bound) {
+	for _, c := range s.readBack(s.grace, bound) {
 		agree(c)
 	}
 	unboundProxies := step(p.proxyQueueBindings, s.bindProxyQueue, func(change) {})
@@ -141,7 +148,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 			delete(s.refusals, c.item)
 		}
 	}
-	return cmp.Or(failure, s.planner.agreed.save(ctx))
+	return cmp.Or(failure, s.planner.agreed.save(s.grace))
 }
 
 // withoutReplaced postpones each unbind whose messages an awaited binding may match. A client that
