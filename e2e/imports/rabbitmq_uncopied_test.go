@@ -37,11 +37,14 @@ func TestFinishWaitsForQueuesAndBindingsThatOnlyTheSourceHas(t *testing.T) {
 	j.join("")()
 	ch := j.there.channel()
 	client.Declare(t, ch, "new", nil)
+	client.Declare(t, ch, "audit", amqp.Table{"x-queue-type": "stream"})
+	must(t, ch.QueueBind("audit", "", "amq.headers", false, amqp.Table{"kind": "a"}))
 	must(t, ch.QueueBind("jobs", "late", "events", false, nil))
 	must(t, ch.ExchangeBind("amq.fanout", "onward", "events", false, nil))
 	j.there.remove("connections/username/mover")
 	j.importSays("-finish", 1, "nothing was finished", "only the source has the queue 'new' in vhost 'shop'",
-		"binding of 'events' to 'jobs' by 'late'", "binding of 'events' to 'amq.fanout' by 'onward'")
+		"binding of 'events' to 'jobs' by 'late'", "binding of 'events' to 'amq.fanout' by 'onward'",
+		`to 'audit' by '' in vhost 'shop' with the arguments {"kind":"a"}`)
 	must(t, publishNumbered(j.there.channel(), "log", 0, 3)) // a finished stream would not get these
 	j.join("")()
 	j.finish()
@@ -64,47 +67,69 @@ func TestFinishNoticesABindingThatIsMadeMeanwhile(t *testing.T) {
 	j.importSays("-finish"+flags, 1, "NOT finished", "only the source has the binding of 'events' to 'jobs' by 'late'")
 }
 
-func TestAVhostWithASkippedStreamStaysJoined(t *testing.T) {
+// withSlowBind starts an importer, and binds keys here. It returns when the source has the copies,
+// while the last response is still on its way.
+func withSlowBind(t *testing.T, delay time.Duration, keys ...string) (j joinedSides, flags string, stop func()) {
 	t.Parallel()
 	sim.Only(t, 1)
-	j := newJoinedSides(t, map[string]amqp.Table{"jobs": nil})
-	j.join("")()
-	stream := amqp.Table{"x-queue-type": "stream"}
-	j.there.furnish(map[string]amqp.Table{"log": stream})
-	j.there.remove("connections/username/mover")
-	j.importSays("-finish", 1, "declare it here")
-	client.Declare(t, j.here.asWorker(), "log", stream)
-	j.importSays("-finish", 1, "only the source has the binding of 'events' to 'log'")
+	j = newJoinedSides(t, map[string]amqp.Table{"jobs": nil})
+	var binds atomic.Int64
+	isCopied := make(chan struct{})
+	flags = j.intercept("POST /api/bindings/", func(_ http.ResponseWriter, forward func()) {
+		if forward(); binds.Add(1) == int64(len(keys)) {
+			close(isCopied)
+			time.Sleep(delay) // simulated
+		}
+	})
+	stop = j.join(flags)
+	ch := j.here.asWorker()
+	for _, key := range keys {
+		must(t, ch.QueueBind("jobs", key, "events", false, nil))
+	}
+	<-isCopied
+	return j, flags, stop
 }
 
 func TestAStoppedImporterRecordsItsLastCopies(t *testing.T) {
-	t.Parallel()
-	sim.Only(t, 1)
-	j := newJoinedSides(t, map[string]amqp.Table{"jobs": nil})
-	isCopied := make(chan struct{})
-	flags := j.intercept("POST /api/bindings/", func(_ http.ResponseWriter, forward func()) {
-		forward()
-		close(isCopied)
-		time.Sleep(time.Second) // simulated; the response is still on its way when the importer stops
-	})
-	stop, ch := j.join(flags), j.here.asWorker()
-	must(t, ch.QueueBind("jobs", "brief", "events", false, nil))
-	<-isCopied
+	j, flags, stop := withSlowBind(t, time.Second, "brief")
 	stop()
-	must(t, ch.QueueUnbind("jobs", "brief", "events", nil))
+	j.here.remove("bindings/shop/e/events/q/jobs/brief")
 	j.there.remove("connections/username/mover")
 	j.importSays("-finish"+flags, 0, "no longer joined")
+}
+
+func TestAHungRequestLeavesTimeToRecordTheOtherCopies(t *testing.T) {
+	j, flags, stop := withSlowBind(t, time.Minute, "a", "b")
+	stop()
+	j.here.remove("bindings/shop/e/events/q/jobs/a")
+	j.here.remove("bindings/shop/e/events/q/jobs/b")
+	run := startImport(t, j.b, "rabbitmq http://mover:"+sourcePassword+"@"+j.there.http+" -vhosts shop -finish"+flags)
+	run.ends(t, 1)
+	if hasA, hasB := run.says("by 'a'") == nil, run.says("by 'b'") == nil; hasA == hasB {
+		t.Errorf("-finish names a: %t, b: %t; only the copy without a response is unrecorded", hasA, hasB)
+	}
+}
+
+func TestAnImporterRecordsNothingAfterItHasLostItsLock(t *testing.T) {
+	j, flags, stop := withSlowBind(t, 3*time.Second, "brief")
+	j.here.remove("bindings/shop/e/events/q/jobs/brief")
+	j.there.remove("connections/username/mover")
+	time.Sleep(time.Second) // simulated
+	stop()
+	j.importSays("-finish"+flags, 1, "only the source has the binding of 'events' to 'jobs' by 'brief'")
 }
 
 func TestFinishIgnoresDeletedAndTemporaryObjects(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)
-	j := newJoinedSides(t, map[string]amqp.Table{"unbound": nil, "deleted": nil})
+	j := newJoinedSides(t, map[string]amqp.Table{"unbound": nil, "deleted": nil, "retyped": nil})
 	there := j.there.channel()
 	must(t, there.ExchangeDeclare("transient", "topic", false, false, false, false, nil))
 	must(t, there.QueueBind("unbound", "key", "transient", false, nil))
 	j.join("")()
 	j.here.remove("queues/shop/deleted")
+	j.here.remove("queues/shop/retyped")
+	j.here.put("queues/shop/retyped", `{"durable":true,"arguments":{"x-queue-type":"quorum"}}`)
 	j.here.remove("bindings/shop/e/events/q/unbound/unbound.%2523")
 	j.here.remove("bindings/shop/e/transient/q/unbound/key")
 	client.Declare(t, there, "expiring", amqp.Table{"x-expires": int32(3600_000)})

@@ -85,8 +85,8 @@ func (b *Bridge) Clients(ctx context.Context, name string) ([]importapi.Client, 
 	return b.vhost(name).clients(ctx)
 }
 
-// survey reads the agreed state and both topologies while no importer runs. The state is nil after
-// an error, and if Recall finds none.
+// survey reads the agreed state and both topologies. The state is nil after an error, and if the
+// source was reset, so that there is nothing to compare.
 func (v *vhost) survey(ctx context.Context) (stored *agreed, views [2]*view, err error) {
 	m, err := v.Recall(ctx, v.name)
 	if m == nil {
@@ -100,30 +100,40 @@ func (v *vhost) survey(ctx context.Context) (stored *agreed, views [2]*view, err
 	return m.stored, views, nil
 }
 
-// Uncopied returns the queues and bindings that an importer has yet to copy to the broker that
-// stays.
+// Uncopied returns the queues and bindings that only the source has, or only Polylog for a
+// rollback, unless they were deleted on the other broker.
 //
 // Only lasting objects count. Clients redeclare the others, and the agreed state does not show
 // whether one that is not durable is new or was deleted.
-func (b *Bridge) Uncopied(ctx context.Context, name string, isFinished bool) (uncopied []string, err error) {
+func (b *Bridge) Uncopied(ctx context.Context, name string, isRollback bool) (uncopied []string, err error) {
 	stored, views, err := b.vhost(name).survey(ctx)
 	if stored == nil {
 		return nil, err
 	}
-	stays := there
-	if isFinished {
-		stays = here
+	from, to := views[there], views[here]
+	if isRollback {
+		from, to = to, from
 	}
-	p := (&planner{agreed: stored}).plan(views, time.Now(), func(where, string) usage { return usage{} })
-	for _, c := range slices.Concat(p.queues, p.bindings) {
-		destination := c.item
-		if c.binding != nil {
-			destination = destinationItem(c.binding)
+	isTopic := map[item]bool{} // RabbitMQ cannot have these; see RollbackEffects
+	for _, t := range from.boundTopics {
+		isTopic[queueItem(t.Name)] = true
+	}
+	for i, o := range from.objects {
+		wasDeleted := stored.has(o.version) || !isRollback && stored.has(stored.marked(pastObject, string(o.version)))
+		if to.has(i) || wasDeleted || !o.isDurable || o.isTemporary() || o.exchange != nil { // a missing exchange gives publishers an error
+			continue
 		}
-		isTemporary := !views[stays].has(destination) && views[stays.other()].objects[destination].isTemporary()
-		if c.on == stays && c.isDurable && !isTemporary {
-			uncopied = append(uncopied, c.name(name))
+		text := o.name(name)
+		if binding := o.binding; binding != nil {
+			end := destinationItem(binding)
+			if isTopic[end] || from.objects[end].isTemporary() && !to.has(end) {
+				continue
+			}
+			if arguments := canonical(binding.Arguments, ""); arguments != "{}" {
+				text += " with the arguments " + arguments
+			}
 		}
+		uncopied = append(uncopied, text)
 	}
 	slices.Sort(uncopied)
 	return uncopied, nil

@@ -35,7 +35,7 @@ type refusal struct {
 // mirror applies to each broker the changes that only the other one has. It adds the queues that it
 // declares to the views. A rejected change becomes a conflict, and not an error.
 //
-// When ctx ends, the changes in progress are still completed and recorded. A copy that is missing
+// A stopping importer still completes and records the changes in progress. A copy that is missing
 // from the agreed state would look new once its original is deleted.
 func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	defer func() {
@@ -43,10 +43,13 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 		defer s.mu.Unlock()
 		s.isBehind = err != nil
 	}()
+	inProgress, abort := context.WithCancel(s.locked)
+	defer abort()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(graceTime/2, abort) })() // the other half is for recording
 	p := s.planner.plan(views, time.Now(), s.usageOf)
 	// The plan has removed a restored queue's bindings from the agreed state. If that were not stored
 	// first, a crash would make them look deleted.
-	if err := s.planner.agreed.save(s.grace); err != nil {
+	if err := s.planner.agreed.save(s.locked); err != nil {
 		return err
 	}
 	wasRefused := s.refusals
@@ -68,7 +71,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 		errs := make([]error, len(changes))
 		logstore.InParallel(nil, changesAtOnce, len(changes), func(i int) {
 			if errs[i] = ctx.Err(); errs[i] == nil {
-				errs[i] = do(s.grace, changes[i])
+				errs[i] = do(inProgress, changes[i])
 			}
 		})
 		for i, c := range changes {
@@ -112,7 +115,11 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 				"so it may match other messages", c.on)}, time.Now()}
 		}
 	})
-	for _, c := range s.readBack(s.grace, bound) {
+	s.unbound = slices.DeleteFunc(s.unbound, func(c change) bool { // a single failure can be a race with a deletion
+		_, wasPlanned := wasWritten[c.item]
+		return !wasPlanned
+	})
+	for _, c := range s.readBack(inProgress, bound) {
 		agree(c)
 	}
 	unboundProxies := step(p.proxyQueueBindings, s.bindProxyQueue, func(change) {})
@@ -148,7 +155,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 			delete(s.refusals, c.item)
 		}
 	}
-	return cmp.Or(failure, s.planner.agreed.save(s.grace))
+	return cmp.Or(failure, s.planner.agreed.save(s.locked))
 }
 
 // withoutReplaced postpones each unbind whose messages an awaited binding may match. A client that

@@ -24,7 +24,8 @@ const (
 	takeoverPause = time.Second
 	// blindMax is how long polls may fail before the locks are released for another importer.
 	blindMax = 30 * time.Second
-	// graceTime is how long a closing session's pumps may take to store the messages that they hold.
+	// graceTime is how long a closing session may take to store the messages that its pumps hold, and
+	// to record its last changes.
 	graceTime = 10 * time.Second
 )
 
@@ -35,10 +36,12 @@ type session struct {
 	began time.Time
 	ctx   context.Context // is cancelled when the session ends
 	grace context.Context // is cancelled graceTime later
-	locks [2]*amqpclient.Channel
-	hurry chan struct{} // requests an immediate poll
-	pumps sync.WaitGroup
-	gates [2]gate
+	// locked is cancelled with grace, or as soon as a lock is lost and another importer may take over.
+	locked context.Context
+	locks  [2]*amqpclient.Channel
+	hurry  chan struct{} // requests an immediate poll
+	pumps  sync.WaitGroup
+	gates  [2]gate
 	// impersonates is fixed for the session, because RabbitMQ reads a user's tags at login.
 	impersonates bool
 	lockNames    [2]string // see freeLock
@@ -47,7 +50,7 @@ type session struct {
 	counter          counter
 	planner          planner
 	refusals         map[item]refusal
-	unbound          []change      // the bindings that the last poll could not copy
+	unbound          []change      // the bindings that two consecutive polls have not copied
 	listed           time.Time     // when the source was last listed
 	listing          time.Duration // how long that took
 	warnedOfCapacity time.Time
@@ -85,8 +88,10 @@ func (v *vhost) join(ctx context.Context, isDone func(*session) (bool, error)) e
 	grace, abort := context.WithCancel(context.WithoutCancel(ctx))
 	defer abort()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(graceTime, abort) })()
+	locked, loseLock := context.WithCancel(grace)
+	defer loseLock()
 	s := &session{
-		vhost: v, began: time.Now(), ctx: ctx, grace: grace, hurry: make(chan struct{}, 1), nextLook: make(chan struct{}),
+		vhost: v, began: time.Now(), ctx: ctx, grace: grace, locked: locked, hurry: make(chan struct{}, 1), nextLook: make(chan struct{}),
 		proxyQueues: [2]map[string]*queue{{}, {}}, strangers: map[string]bool{}, consumed: map[string]bool{},
 		impersonates: v.Impersonates.Load(),
 		addresses:    map[string]bool{}, gates: [2]gate{{turn: make(chan struct{}, 1)}, {turn: make(chan struct{}, 1)}},
@@ -101,7 +106,7 @@ func (v *vhost) join(ctx context.Context, isDone func(*session) (bool, error)) e
 		return err
 	}
 	for _, w := range []where{there, here} { // every importer takes the locks in this order
-		unlock, err := s.lock(w, end)
+		unlock, err := s.lock(w, func(cause error) { end(cause); loseLock() })
 		if err != nil {
 			return err
 		}
