@@ -67,6 +67,42 @@ func TestFinishNoticesABindingThatIsMadeMeanwhile(t *testing.T) {
 	j.importSays("-finish"+flags, 1, "NOT finished", "only the source has the binding of 'events' to 'jobs' by 'late'")
 }
 
+func TestAVhostWithASkippedStreamStaysJoined(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"jobs": nil})
+	j.join("")()
+	const stream = `{"durable":true,"arguments":{"x-queue-type":"stream"}}`
+	j.there.put("queues/shop/log", stream)
+	j.there.remove("connections/username/mover")
+	j.importSays("-finish", 1, "declare it here")
+	j.here.put("queues/shop/log", stream)
+	must(t, j.there.channel().QueueBind("log", "late", "events", false, nil))
+	j.there.remove("connections/username/mover")
+	j.importSays("-finish", 1, "only the source has the binding of 'events' to 'log'")
+}
+
+func TestFinishChecksEveryVhostBeforeItChangesOne(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"jobs": nil})
+	j.there.put("vhosts/zoo", "{}")
+	j.there.put("permissions/zoo/mover", allPermissions)
+	ch := j.here.furnish(nil)
+	_, err := ch.QueueDeclare("private", false, false, true, false, nil)
+	must(t, err)
+	must(t, ch.QueueBind("private", "key", "events", false, nil))
+	stop := j.join("")
+	j.there.awaitQueues(true, "polylog.for.private")
+	stop()
+	stop = j.join("-vhosts zoo")
+	j.importSays("-finish -vhosts shop|zoo", 1, "vhost 'zoo': another importer")
+	stop()
+	j.there.put("queues/zoo/late", `{"durable":true}`)
+	j.importSays("-finish -vhosts shop|zoo", 1, "only the source has the queue 'late' in vhost 'zoo'")
+	must(t, j.there.get("queues/shop/polylog.for.private", new(struct{})))
+}
+
 // withSlowBind starts an importer, and binds keys here. It returns when the source has the copies,
 // while the last response is still on its way.
 func withSlowBind(t *testing.T, delay time.Duration, keys ...string) (j joinedSides, flags string, stop func()) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/polylog-broker/polylog/gateway/importer"
 	"github.com/polylog-broker/polylog/gateway/importer/sidebyside"
+	"github.com/polylog-broker/polylog/gateway/migration/importapi"
 	"github.com/polylog-broker/polylog/internal/tick"
 )
 
@@ -121,6 +122,9 @@ func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {
 		if wasJoined && r.There != nil {
 			err = r.warnOfRollback(ctx, v.Name)
 		}
+		if wasJoined && !r.DryRun && err == nil {
+			err = r.bridge.AwaitUnlocked(ctx, v.Name)
+		}
 		if wasJoined && !r.DryRun && r.There != nil && err == nil {
 			err = r.bridge.Drain(ctx, v.Name, r.Patience)
 		}
@@ -170,7 +174,7 @@ func (r *RabbitMQ) forgetEmpty(ctx context.Context, joined []string) {
 const connectionsLag = 6 * time.Second
 
 // part reports the clients that are still at the source. It finishes the migration of the vhosts
-// that have none.
+// that have none, and no skipped queue.
 func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
 	if len(joined) == 0 {
 		return nil
@@ -208,7 +212,9 @@ func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
 			r.Leave("the clients of "+vhostObject(vhost), fmt.Errorf("these are still at the source, and are now cut off from the others: %s; migrate or stop them", importer.SomeOf(names)))
 			continue
 		}
-		deserted = append(deserted, vhost)
+		if !r.hasLeftQueues(vhost) {
+			deserted = append(deserted, vhost)
+		}
 	}
 	// The waits above are long, and a migration whose source still gets messages must stay resumable.
 	if err := cmp.Or(r.eachStream(ctx, r.checkCopied), r.checkDepths(ctx)); err != nil {
@@ -229,6 +235,15 @@ func (r *RabbitMQ) part(ctx context.Context, joined []string) error {
 	return nil
 }
 
+func (r *RabbitMQ) hasLeftQueues(vhost string) bool {
+	for key := range r.defined {
+		if key[0] == vhost && (r.IsLeft(importapi.Object("queue", key[1], vhost)) || r.IsLeft(importapi.Object("stream", key[1], vhost))) {
+			return true
+		}
+	}
+	return false
+}
+
 // checkRoutes fails if the broker that stays lacks some of a vhost's queues or bindings.
 func (r *RabbitMQ) checkRoutes(ctx context.Context, vhost string) error {
 	uncopied, err := r.bridge.Uncopied(ctx, vhost, r.There != nil)
@@ -243,7 +258,7 @@ func (r *RabbitMQ) checkRoutes(ctx context.Context, vhost string) error {
 		r.WarnOnce("only %s has the %s", has, object)
 	}
 	return fmt.Errorf("%[2]s would drop the messages for the queues and bindings that only %[1]s has; "+
-		"resume with -follow -both to copy them, create them at %[2]s, remove the bindings at %[1]s, or name the queues in -except-queues", has, lacks)
+		"keep both running, and resume with -follow -both to copy them, create them at %[2]s, or delete the unwanted ones at %[1]s", has, lacks)
 }
 
 func (r *RabbitMQ) warnOfRollback(ctx context.Context, vhost string) error {

@@ -34,10 +34,8 @@ func (b *Bridge) storedAgreed(ctx context.Context, name string) (stored importap
 // its messages name them for retries.
 func (b *Bridge) Dismantle(ctx context.Context, name string) error {
 	v := b.vhost(name)
-	for _, s := range v.sides {
-		if err := s.awaitUnlocked(ctx); err != nil {
-			return err
-		}
+	if err := b.AwaitUnlocked(ctx, name); err != nil {
+		return err
 	}
 	if err := cmp.Or(v.pauseBlockedLinks(ctx), v.checkRelayBindings(ctx)); err != nil {
 		return err
@@ -67,6 +65,16 @@ func (b *Bridge) Dismantle(ctx context.Context, name string) error {
 	return err
 }
 
+// AwaitUnlocked fails if an importer is running in a vhost.
+func (b *Bridge) AwaitUnlocked(ctx context.Context, name string) error {
+	for _, s := range b.vhost(name).sides {
+		if err := s.awaitUnlocked(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // awaitUnlocked waits for a broker that is still deleting the lock queue of an importer that has
 // just exited.
 func (s side) awaitUnlocked(ctx context.Context) error {
@@ -86,7 +94,7 @@ func (b *Bridge) Clients(ctx context.Context, name string) ([]importapi.Client, 
 }
 
 // survey reads the agreed state and both topologies. The state is nil after an error, and if the
-// source was reset, so that there is nothing to compare.
+// source was reset or refuses the user (see Recall).
 func (v *vhost) survey(ctx context.Context) (stored *agreed, views [2]*view, err error) {
 	m, err := v.Recall(ctx, v.name)
 	if m == nil {
@@ -101,7 +109,7 @@ func (v *vhost) survey(ctx context.Context) (stored *agreed, views [2]*view, err
 }
 
 // Uncopied returns the queues and bindings that only the source has, or only Polylog for a
-// rollback, unless they were deleted on the other broker.
+// rollback, unless the agreed state shows that they were deleted on the other broker.
 //
 // Only lasting objects count. Clients redeclare the others, and the agreed state does not show
 // whether one that is not durable is new or was deleted.
@@ -114,7 +122,7 @@ func (b *Bridge) Uncopied(ctx context.Context, name string, isRollback bool) (un
 	if isRollback {
 		from, to = to, from
 	}
-	isTopic := map[item]bool{} // RabbitMQ cannot have these; see RollbackEffects
+	isTopic := map[item]bool{} // RabbitMQ has no topics, so a rollback only warns of them
 	for _, t := range from.boundTopics {
 		isTopic[queueItem(t.Name)] = true
 	}
@@ -188,11 +196,6 @@ func (b *Bridge) RollbackEffects(ctx context.Context, name string) (retaining, t
 func (b *Bridge) Drain(ctx context.Context, name string, patience time.Duration) error {
 	v := b.vhost(name)
 	defer v.releaseAll()
-	for _, s := range v.sides {
-		if err := s.awaitUnlocked(ctx); err != nil {
-			return err
-		}
-	}
 	began := time.Now()
 	return v.join(ctx, func(s *session) (bool, error) {
 		var listed []struct {

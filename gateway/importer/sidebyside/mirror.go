@@ -45,7 +45,7 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 	}()
 	inProgress, abort := context.WithCancel(s.locked)
 	defer abort()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(graceTime/2, abort) })() // the other half is for recording
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(graceTime/2, abort) })() // this leaves time to save the agreed state
 	p := s.planner.plan(views, time.Now(), s.usageOf)
 	// The plan has removed a restored queue's bindings from the agreed state. If that were not stored
 	// first, a crash would make them look deleted.

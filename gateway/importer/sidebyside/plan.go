@@ -49,6 +49,7 @@ type planner struct {
 	// stale holds the objects from before a -finish that the last plan did not restore.
 	stale []conflict
 	// written counts the consecutive polls that have created a binding without reading it back.
+	// It has an entry for each binding of the last plan.
 	written map[item]int
 	// isUndecided means that the last plan neither restored nor deleted a queue that one broker lacks.
 	isUndecided bool
