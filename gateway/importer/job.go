@@ -234,12 +234,7 @@ func Dial(ctx context.Context, address string, secure *tls.Config) (net.Conn, er
 
 // WithGrace returns a context that outlives ctx by a few seconds, for cleanup after Ctrl-C.
 func WithGrace(ctx context.Context) (context.Context, context.CancelFunc) {
-	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() { time.AfterFunc(10*time.Second, cancel) })
-	return longer, func() {
-		stop()
-		cancel()
-	}
+	return tick.WithGrace(context.WithoutCancel(ctx), ctx, 10*time.Second)
 }
 
 // Each calls do for every value, with at most width concurrent calls. The first error cancels the

@@ -1,6 +1,6 @@
 // Package tick aligns the timers of periodic tasks so that they share wake-ups. In an idle process,
 // waking threads costs far more CPU than the tasks themselves. The package also provides a
-// cancellable Sleep.
+// cancellable Sleep, and delayed cancellation.
 package tick
 
 import "time"

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/polylog-broker/polylog/gateway/migration/importapi"
+	"github.com/polylog-broker/polylog/internal/tick"
 	"github.com/polylog-broker/polylog/logstore"
 	"github.com/polylog-broker/polylog/viewlayer/eventtopic"
 )
@@ -43,9 +44,8 @@ func (s *session) mirror(ctx context.Context, views [2]*view) (err error) {
 		defer s.mu.Unlock()
 		s.isBehind = err != nil
 	}()
-	inProgress, abort := context.WithCancel(s.locked)
+	inProgress, abort := tick.WithGrace(s.locked, ctx, graceTime/2) // this leaves time to save the agreed state
 	defer abort()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(graceTime/2, abort) })() // this leaves time to save the agreed state
 	p := s.planner.plan(views, time.Now(), s.usageOf)
 	// The plan has removed a restored queue's bindings from the agreed state. If that were not stored
 	// first, a crash would make them look deleted.

@@ -85,9 +85,8 @@ func (e lockedError) Error() string {
 func (v *vhost) join(ctx context.Context, isDone func(*session) (bool, error)) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	grace, abort := context.WithCancel(context.WithoutCancel(ctx))
+	grace, abort := tick.WithGrace(context.WithoutCancel(ctx), ctx, graceTime)
 	defer abort()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(graceTime, abort) })()
 	locked, loseLock := context.WithCancel(grace)
 	defer loseLock()
 	s := &session{
