@@ -5,7 +5,6 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -128,17 +127,11 @@ func TestAPublisherIsNoticedByItsMessages(t *testing.T) {
 
 	// A message arrives while -finish looks for connections.
 	j.there.remove("connections/username/mover")
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: j.there.http})
 	publish := sync.OnceFunc(func() { side{t, j.source.AMQP + "/shop", j.source.HTTP}.publish("", "orders", "late") })
-	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasSuffix(r.URL.Path, "/connections") {
-			publish()
-		}
-		proxy.ServeHTTP(w, r)
-	}))
-	defer api.Close()
-	j.there.http = api.Listener.Addr().String()
-	finish := "-finish -definitions=false -amqp amqp://" + j.source.AMQP
+	finish := "-finish -definitions=false" + j.intercept("/api/vhosts/shop/connections", func(_ http.ResponseWriter, forward func()) {
+		publish()
+		forward()
+	})
 	j.importSays(finish, 1, "new messages have arrived at the source in 'orders' in vhost 'shop' (1)", "resume with -follow -both")
 	j.importSays(finish, 0, "no longer joined")
 }

@@ -119,17 +119,8 @@ func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {
 		if wasJoined && r.There == nil && len(joined) == 0 {
 			err = r.checkAvailable(ctx)
 		}
-		if wasJoined && r.There != nil {
-			err = r.warnOfRollback(ctx, v.Name)
-		}
-		if wasJoined && !r.DryRun && err == nil {
-			err = r.bridge.AwaitUnlocked(ctx, v.Name)
-		}
-		if wasJoined && !r.DryRun && r.There != nil && err == nil {
-			err = r.bridge.Drain(ctx, v.Name, r.Patience)
-		}
-		if wasJoined && (r.There == nil || !r.DryRun) && err == nil {
-			err = r.checkRoutes(ctx, v.Name)
+		if wasJoined && err == nil {
+			err = r.prepareToDismantle(ctx, v.Name)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("nothing was finished: %s: %w", vhostObject(v.Name), err)
@@ -144,6 +135,28 @@ func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {
 		}
 	}
 	return joined, nil
+}
+
+// prepareToDismantle fails if a vhost is not ready. A rollback first returns the vhost's messages
+// to the source.
+func (r *RabbitMQ) prepareToDismantle(ctx context.Context, vhost string) error {
+	if r.There != nil {
+		// A dry run does not check the routes, because Drain would copy the missing ones.
+		if err := r.warnOfRollback(ctx, vhost); err != nil || r.DryRun {
+			return err
+		}
+	}
+	if !r.DryRun {
+		if err := r.bridge.AwaitUnlocked(ctx, vhost); err != nil {
+			return err
+		}
+	}
+	if r.There != nil {
+		if err := r.bridge.Drain(ctx, vhost, r.Patience); err != nil {
+			return err
+		}
+	}
+	return r.checkRoutes(ctx, vhost)
 }
 
 // forgetEmpty removes a queue from the skipped objects if it was empty at the source and exists on

@@ -192,7 +192,7 @@ func (b *Bridge) RollbackEffects(ctx context.Context, name string) (retaining, t
 }
 
 // Drain joins a vhost until the queues that are pinned to the source are empty here. It gives up if
-// none of their messages is forwarded within the timeout.
+// none of their messages is forwarded within the timeout. No importer may be running.
 func (b *Bridge) Drain(ctx context.Context, name string, patience time.Duration) error {
 	v := b.vhost(name)
 	defer v.releaseAll()
