@@ -103,6 +103,43 @@ func TestFinishChecksEveryVhostBeforeItChangesOne(t *testing.T) {
 	must(t, j.there.get("queues/shop/polylog.for.private", new(struct{})))
 }
 
+func TestARollbackChecksEveryVhostBeforeItChangesOne(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"jobs": nil})
+	j.there.put("vhosts/zoo", "{}")
+	j.there.put("permissions/zoo/mover", allPermissions)
+	j.join("")()
+	must(t, j.here.asWorker().QueueBind("jobs", "late", "events", false, nil))
+	const rollBack = "-finish -there .* -vhosts shop|zoo"
+	stop := j.join("-vhosts zoo")
+	j.importSays(rollBack, 1, "vhost 'zoo': another importer")
+	stop()
+	j.there.remove("connections/username/mover")
+	j.importSays("-finish -vhosts zoo", 0)
+	j.importSays(rollBack+" -dry-run", 1, "vhost 'zoo': an earlier -finish")
+	j.importSays(rollBack, 1, "vhost 'zoo': an earlier -finish")
+	if j.there.hasBinding("jobs", "late") {
+		t.Error("a refused rollback has changed the source")
+	}
+	j.join("-vhosts zoo")()
+	j.importSays(rollBack, 0, "vhost 'shop' is rolled back", "vhost 'zoo' is rolled back")
+}
+
+func TestARollbackRefusesAStreamThatWasWrittenToAfterFinish(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	stream := amqp.Table{"x-queue-type": "stream"}
+	j := newJoinedSides(t, map[string]amqp.Table{"log": stream, "quiet": stream})
+	must(t, publishNumbered(j.there.channel(), "quiet", 0, 3))
+	j.join("")()
+	j.finish()
+	must(t, publishNumbered(j.here.channel(), "log", 0, 3))
+	j.join("")()
+	j.importSays("-finish -there .*", 1, "cannot return those messages: 'log';")
+	j.importSays("-finish -there .* -except-queues log", 0, "is rolled back")
+}
+
 // withSlowBind starts an importer, and binds keys here. It returns when the source has the copies,
 // while the last response is still on its way.
 func withSlowBind(t *testing.T, delay time.Duration, keys ...string) (j joinedSides, flags string, stop func()) {

@@ -3,7 +3,6 @@ package rabbitmq
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -104,10 +103,52 @@ func (r *RabbitMQ) withoutMigrated(ctx context.Context, file definitions) (defin
 }
 
 // dismantle removes the importer's own objects from the vhosts that were joined, and returns those
-// vhosts.
-func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {
-	var vhosts []struct{ Name string }
+// vhosts. A rollback first returns their messages to the source.
+func (r *RabbitMQ) dismantle(ctx context.Context) ([]string, error) {
 	r.newBridge(channelsMax)
+	joined, err := r.findJoined(ctx)
+	if err != nil || len(joined) == 0 {
+		return nil, err
+	}
+	if r.There == nil {
+		if err := r.checkAvailable(ctx); err != nil {
+			return nil, fmt.Errorf("nothing was finished: %w", err)
+		}
+	}
+	// Each step covers all vhosts before the next begins, so that no check comes after a deletion.
+	for _, step := range r.dismantlingSteps() {
+		for _, vhost := range joined {
+			if err := step(ctx, vhost); err != nil {
+				return nil, unfinished(vhost, err)
+			}
+		}
+	}
+	return joined, nil
+}
+
+func unfinished(vhost string, cause error) error {
+	return fmt.Errorf("nothing was finished: %s: %w", vhostObject(vhost), cause)
+}
+
+type vhostStep func(ctx context.Context, vhost string) error
+
+func (r *RabbitMQ) dismantlingSteps() []vhostStep {
+	drain := func(ctx context.Context, vhost string) error { return r.bridge.Drain(ctx, vhost, r.Patience) }
+	switch isRollback := r.There != nil; {
+	case isRollback && r.DryRun: // without checkRoutes, because Drain would copy the missing routes
+		return []vhostStep{r.warnOfRollback, r.checkFinishedStreams}
+	case isRollback:
+		return []vhostStep{r.warnOfRollback, r.checkFinishedStreams, r.bridge.AwaitUnlocked, drain, r.checkRoutes, r.bridge.Dismantle}
+	case r.DryRun:
+		return []vhostStep{r.checkRoutes}
+	}
+	return []vhostStep{r.bridge.AwaitUnlocked, r.checkRoutes, r.bridge.Dismantle}
+}
+
+// findJoined returns the selected vhosts that are joined. A rollback fails if another selected
+// vhost is finished, because its messages would stay here.
+func (r *RabbitMQ) findJoined(ctx context.Context) (joined []string, err error) {
+	var vhosts []struct{ Name string }
 	if err := cmp.Or(r.ask(ctx, "vhosts", &vhosts), r.readTags(ctx)); err != nil {
 		return nil, err
 	}
@@ -116,47 +157,16 @@ func (r *RabbitMQ) dismantle(ctx context.Context) (joined []string, err error) {
 			continue
 		}
 		wasJoined, err := r.bridge.WasJoined(ctx, v.Name)
-		if wasJoined && r.There == nil && len(joined) == 0 {
-			err = r.checkAvailable(ctx)
-		}
-		if wasJoined && err == nil {
-			err = r.prepareToDismantle(ctx, v.Name)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("nothing was finished: %s: %w", vhostObject(v.Name), err)
-		}
 		if wasJoined {
 			joined = append(joined, v.Name)
+		} else if err == nil && r.There != nil {
+			err = r.checkNotFinished(ctx, v.Name)
 		}
-	}
-	for i := 0; i < len(joined) && !r.DryRun; i++ { // only after all checks, because this deletes proxy queues
-		if err := r.bridge.Dismantle(ctx, joined[i]); err != nil {
-			return nil, fmt.Errorf("nothing was finished: %s: %w", vhostObject(joined[i]), err)
+		if err != nil {
+			return nil, unfinished(v.Name, err)
 		}
 	}
 	return joined, nil
-}
-
-// prepareToDismantle fails if a vhost is not ready. A rollback first returns the vhost's messages
-// to the source.
-func (r *RabbitMQ) prepareToDismantle(ctx context.Context, vhost string) error {
-	if r.There != nil {
-		// A dry run does not check the routes, because Drain would copy the missing ones.
-		if err := r.warnOfRollback(ctx, vhost); err != nil || r.DryRun {
-			return err
-		}
-	}
-	if !r.DryRun {
-		if err := r.bridge.AwaitUnlocked(ctx, vhost); err != nil {
-			return err
-		}
-	}
-	if r.There != nil {
-		if err := r.bridge.Drain(ctx, vhost, r.Patience); err != nil {
-			return err
-		}
-	}
-	return r.checkRoutes(ctx, vhost)
 }
 
 // forgetEmpty removes a queue from the skipped objects if it was empty at the source and exists on
@@ -272,37 +282,4 @@ func (r *RabbitMQ) checkRoutes(ctx context.Context, vhost string) error {
 	}
 	return fmt.Errorf("%[2]s would drop the messages for the queues and bindings that only %[1]s has; "+
 		"keep both running, and resume with -follow -both to copy them, create them at %[2]s, or delete the unwanted ones at %[1]s", has, lacks)
-}
-
-func (r *RabbitMQ) warnOfRollback(ctx context.Context, vhost string) error {
-	retaining, topics, err := r.bridge.RollbackEffects(ctx, vhost)
-	if len(retaining) > 0 {
-		r.WarnOnce("these queues retain their records, so Kafka consumers read the returned backlog twice if it is migrated again: %s", importer.SomeOf(retaining))
-	}
-	if len(topics) > 0 {
-		r.WarnOnce("after the rollback, these topics get NOTHING that is published at the source: %s", importer.SomeOf(topics))
-	}
-	return err
-}
-
-// giveUp abandons a migration, and keeps the source.
-func (r *RabbitMQ) giveUp(ctx context.Context) (importer.Summary, error) {
-	if err := r.findNodeListener(ctx); err != nil {
-		return nil, err
-	}
-	joined, err := r.dismantle(ctx)
-	if err == nil && len(joined) == 0 {
-		err = errors.New("no vhost was joined with -both, so there is no migration to roll back")
-	}
-	if err != nil || r.DryRun {
-		return nil, err
-	}
-	r.joins = &joins{names: joined}
-	for _, vhost := range joined {
-		if err := r.bridge.Forget(ctx, vhost, false); err != nil {
-			return nil, err
-		}
-		r.Sayf("the migration of %s is rolled back", vhostObject(vhost))
-	}
-	return r.crossings(), nil
 }

@@ -1,0 +1,74 @@
+package rabbitmq
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/polylog-broker/polylog/gateway/importer"
+)
+
+// These steps roll back a migration that has run with -both.
+
+// giveUp abandons a migration, and keeps the source.
+func (r *RabbitMQ) giveUp(ctx context.Context) (importer.Summary, error) {
+	if err := r.findNodeListener(ctx); err != nil {
+		return nil, err
+	}
+	joined, err := r.dismantle(ctx)
+	if err == nil && len(joined) == 0 {
+		err = errors.New("no vhost was joined with -both, so there is no migration to roll back")
+	}
+	if err != nil || r.DryRun {
+		return nil, err
+	}
+	r.joins = &joins{names: joined}
+	for _, vhost := range joined {
+		if err := r.bridge.Forget(ctx, vhost, false); err != nil {
+			return nil, err
+		}
+		r.Sayf("the migration of %s is rolled back", vhostObject(vhost))
+	}
+	return r.crossings(), nil
+}
+
+// checkNotFinished fails if an earlier -finish has ended the migration of a vhost that is not
+// joined. That also happens when -finish fails for another vhost.
+func (r *RabbitMQ) checkNotFinished(ctx context.Context, vhost string) error {
+	memory, err := r.bridge.RecallMigrated(ctx, vhost)
+	if memory == nil {
+		return err
+	}
+	return errors.New("an earlier -finish has ended its migration, so its messages would stay here; " +
+		"first resume it with -follow -both, or name it in -except-vhosts")
+}
+
+// checkFinishedStreams fails if a stream was written to here after -finish. The importer copies
+// streams only from the source.
+func (r *RabbitMQ) checkFinishedStreams(ctx context.Context, vhost string) error {
+	states, err := r.States(ctx, vhost)
+	var written []string
+	for _, s := range states {
+		if s.Finished && strings.HasPrefix(s.Source, streamSourcePrefix) && r.Queues.Matches(s.Name) && !slices.Equal(s.Heads, s.Ends) {
+			written = append(written, "'"+s.Name+"'")
+		}
+	}
+	if len(written) == 0 {
+		return err
+	}
+	return fmt.Errorf("these streams were written to here after -finish, and the rollback cannot return those messages: %s; "+
+		"let their consumers read them here, and then name the streams in -except-queues", importer.SomeOf(written))
+}
+
+func (r *RabbitMQ) warnOfRollback(ctx context.Context, vhost string) error {
+	retaining, topics, err := r.bridge.RollbackEffects(ctx, vhost)
+	if len(retaining) > 0 {
+		r.WarnOnce("these queues retain their records, so Kafka consumers read the returned backlog twice if it is migrated again: %s", importer.SomeOf(retaining))
+	}
+	if len(topics) > 0 {
+		r.WarnOnce("after the rollback, these topics get NOTHING that is published at the source: %s", importer.SomeOf(topics))
+	}
+	return err
+}
