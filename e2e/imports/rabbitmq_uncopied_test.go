@@ -111,7 +111,8 @@ func TestARollbackChecksEveryVhostBeforeItChangesOne(t *testing.T) {
 	j.there.put("permissions/zoo/mover", allPermissions)
 	j.join("")()
 	must(t, j.here.asWorker().QueueBind("jobs", "late", "events", false, nil))
-	const rollBack = "-finish -there .* -vhosts shop|zoo"
+	j.there.put("vhosts/unmigrated", "{}")
+	const rollBack = "-finish -there .* -vhosts shop|unmigrated|zoo"
 	stop := j.join("-vhosts zoo")
 	j.importSays(rollBack, 1, "vhost 'zoo': another importer")
 	stop()
@@ -123,10 +124,13 @@ func TestARollbackChecksEveryVhostBeforeItChangesOne(t *testing.T) {
 		t.Error("a refused rollback has changed the source")
 	}
 	j.join("-vhosts zoo")()
+	j.here.remove("permissions/zoo/guest")
+	j.importSays(rollBack, 1, "vhost 'zoo': cannot tell whether it has migrated")
+	j.here.put("permissions/zoo/guest", allPermissions)
 	j.importSays(rollBack, 0, "vhost 'shop' is rolled back", "vhost 'zoo' is rolled back")
 }
 
-func TestARollbackRefusesAStreamThatWasWrittenToAfterFinish(t *testing.T) {
+func TestARollbackRefusesStreamsThatWereWrittenToHere(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)
 	stream := amqp.Table{"x-queue-type": "stream"}
@@ -136,8 +140,14 @@ func TestARollbackRefusesAStreamThatWasWrittenToAfterFinish(t *testing.T) {
 	j.finish()
 	must(t, publishNumbered(j.here.channel(), "log", 0, 3))
 	j.join("")()
-	j.importSays("-finish -there .*", 1, "cannot return those messages: 'log';")
-	j.importSays("-finish -there .* -except-queues log", 0, "is rolled back")
+	client.Declare(t, j.here.channel(), "new", stream)
+	client.Declare(t, j.here.channel(), "empty", stream)
+	j.here.put("polylog/topics/shop/kafka", "")
+	here := side{t, j.b.AMQP + "/shop", j.b.HTTP}
+	here.publish("", "new", "only here")
+	here.publish("", "kafka", "not a stream")
+	j.importSays("-finish -there .*", 1, "cannot return those: log, new;")
+	j.importSays("-finish -there .* -except-queues log|new", 0, "is rolled back")
 }
 
 // withSlowBind starts an importer, and binds keys here. It returns when the source has the copies,

@@ -136,9 +136,9 @@ func (r *RabbitMQ) dismantlingSteps() []vhostStep {
 	drain := func(ctx context.Context, vhost string) error { return r.bridge.Drain(ctx, vhost, r.Patience) }
 	switch isRollback := r.There != nil; {
 	case isRollback && r.DryRun: // without checkRoutes, because Drain would copy the missing routes
-		return []vhostStep{r.warnOfRollback, r.checkFinishedStreams}
-	case isRollback:
-		return []vhostStep{r.warnOfRollback, r.checkFinishedStreams, r.bridge.AwaitUnlocked, drain, r.checkRoutes, r.bridge.Dismantle}
+		return []vhostStep{r.warnOfRollback, r.checkStreams}
+	case isRollback: // a stream may be written to while the queues drain
+		return []vhostStep{r.warnOfRollback, r.checkStreams, r.bridge.AwaitUnlocked, drain, r.checkStreams, r.checkRoutes, r.bridge.Dismantle}
 	case r.DryRun:
 		return []vhostStep{r.checkRoutes}
 	}

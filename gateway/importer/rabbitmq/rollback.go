@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/importer"
 )
@@ -37,29 +36,34 @@ func (r *RabbitMQ) giveUp(ctx context.Context) (importer.Summary, error) {
 // checkNotFinished fails if an earlier -finish has ended the migration of a vhost that is not
 // joined. That also happens when -finish fails for another vhost.
 func (r *RabbitMQ) checkNotFinished(ctx context.Context, vhost string) error {
-	memory, err := r.bridge.RecallMigrated(ctx, vhost)
-	if memory == nil {
-		return err
+	switch wasFinished, err := r.bridge.WasFinished(ctx, vhost); {
+	case err != nil:
+		return fmt.Errorf("cannot tell whether it has migrated: %w; fix that, or exclude it with -vhosts", err)
+	case wasFinished:
+		return errors.New("an earlier -finish has ended its migration, so its messages would stay here; " +
+			"first resume it with -follow -both, or exclude it with -vhosts")
 	}
-	return errors.New("an earlier -finish has ended its migration, so its messages would stay here; " +
-		"first resume it with -follow -both, or name it in -except-vhosts")
+	return nil
 }
 
-// checkFinishedStreams fails if a stream was written to here after -finish. The importer copies
-// streams only from the source.
-func (r *RabbitMQ) checkFinishedStreams(ctx context.Context, vhost string) error {
-	states, err := r.States(ctx, vhost)
-	var written []string
-	for _, s := range states {
-		if s.Finished && strings.HasPrefix(s.Source, streamSourcePrefix) && r.Queues.Matches(s.Name) && !slices.Equal(s.Heads, s.Ends) {
-			written = append(written, "'"+s.Name+"'")
-		}
-	}
-	if len(written) == 0 {
+// checkStreams fails if a stream here may have messages that no import has copied. The importer
+// copies streams only from the source.
+func (r *RabbitMQ) checkStreams(ctx context.Context, vhost string) error {
+	streams, err := r.bridge.NonEmptyStreams(ctx, vhost)
+	if len(streams) == 0 {
 		return err
 	}
-	return fmt.Errorf("these streams were written to here after -finish, and the rollback cannot return those messages: %s; "+
-		"let their consumers read them here, and then name the streams in -except-queues", importer.SomeOf(written))
+	states, err := r.States(ctx, vhost)
+	isCopy := map[string]bool{}
+	for _, s := range states {
+		isCopy[s.Name] = !s.Finished || slices.Equal(s.Heads, s.Ends)
+	}
+	streams = slices.DeleteFunc(streams, func(name string) bool { return isCopy[name] })
+	if err != nil || len(streams) == 0 {
+		return err
+	}
+	return fmt.Errorf("these streams may have messages that the source lacks, and a rollback cannot return those: %s; "+
+		"let their consumers read them here, and then name the streams in -except-queues", importer.SomeOf(streams))
 }
 
 func (r *RabbitMQ) warnOfRollback(ctx context.Context, vhost string) error {

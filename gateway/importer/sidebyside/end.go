@@ -21,6 +21,17 @@ func (b *Bridge) WasJoined(ctx context.Context, name string) (bool, error) {
 	return stored.Source != "", err
 }
 
+// WasFinished reports whether -finish has ended the migration of a vhost that is not joined. Unlike
+// WasJoined, it fails if the node's user has no access to the vhost.
+func (b *Bridge) WasFinished(ctx context.Context, name string) (bool, error) {
+	node := b.vhost(name).sides[here]
+	if err := node.get(ctx, node.importPath("agreed"), new(importapi.Agreed)); err != nil && statusOf(err) != http.StatusNotFound {
+		return false, err
+	}
+	memory, err := b.RecallMigrated(ctx, name)
+	return memory != nil, err
+}
+
 func (b *Bridge) storedAgreed(ctx context.Context, name string) (stored importapi.Agreed, err error) {
 	node := b.vhost(name).sides[here]
 	if err := node.get(ctx, node.importPath("agreed"), &stored); !isRefusal(err) {
@@ -189,6 +200,18 @@ func (b *Bridge) RollbackEffects(ctx context.Context, name string) (retaining, t
 		}
 	}
 	return retaining, topics, nil
+}
+
+// NonEmptyStreams returns the sorted names of the node's selected streams that have messages.
+func (b *Bridge) NonEmptyStreams(ctx context.Context, name string) (streams []string, err error) {
+	t, err := b.vhost(name).sides[here].list(ctx)
+	for _, q := range t.Queues {
+		if isDeclaredStream(&q) && q.Ready > 0 && b.IsChosen(q.Name) {
+			streams = append(streams, q.Name)
+		}
+	}
+	slices.Sort(streams)
+	return streams, err
 }
 
 // Drain joins a vhost until the queues that are pinned to the source are empty here. It gives up if

@@ -335,11 +335,16 @@ func (v *vhost) streamsOnlyHere(views [2]*view) (names []string) {
 	}
 	for name, q := range views[here].queues {
 		if q.Type == "stream" && views[there].classes[name] == absent && v.IsChosen(name) &&
-			(isBound[name] || q.Captures || bytes.Contains(q.Arguments, []byte(`"x-queue-type"`))) {
+			(isBound[name] || q.Captures || isDeclaredStream(q)) {
 			names = append(names, name)
 		}
 	}
 	return names
+}
+
+// isDeclaredStream is false for Kafka topics, which the node also lists as streams.
+func isDeclaredStream(q *importapi.Queue) bool {
+	return q.Type == "stream" && bytes.Contains(q.Arguments, []byte(`"x-queue-type"`))
 }
 
 // feedersOf names the first exchanges that are bound to a stream, or returns "".
