@@ -134,7 +134,9 @@ func TestARollbackRefusesStreamsThatWereWrittenToHere(t *testing.T) {
 	t.Parallel()
 	sim.Only(t, 1)
 	stream := amqp.Table{"x-queue-type": "stream"}
-	j := newJoinedSides(t, map[string]amqp.Table{"log": stream, "quiet": stream})
+	j := newJoinedSides(t, map[string]amqp.Table{"adopted": stream, "log": stream, "quiet": stream})
+	j.here.put("vhosts/shop", "{}")
+	j.here.put("polylog/topics/shop/adopted", "")
 	must(t, publishNumbered(j.there.channel(), "quiet", 0, 3))
 	j.join("")()
 	j.finish()
@@ -144,10 +146,11 @@ func TestARollbackRefusesStreamsThatWereWrittenToHere(t *testing.T) {
 	client.Declare(t, j.here.channel(), "empty", stream)
 	j.here.put("polylog/topics/shop/kafka", "")
 	here := side{t, j.b.AMQP + "/shop", j.b.HTTP}
+	here.publish("", "adopted", "only here")
 	here.publish("", "new", "only here")
 	here.publish("", "kafka", "not a stream")
-	j.importSays("-finish -there .*", 1, "cannot return those: log, new;")
-	j.importSays("-finish -there .* -except-queues log|new", 0, "is rolled back")
+	j.importSays("-finish -there .*", 1, "cannot return those: adopted, log, new;")
+	j.importSays("-finish -there .* -except-queues adopted|log|new", 0, "is rolled back")
 }
 
 // withSlowBind starts an importer, and binds keys here. It returns when the source has the copies,

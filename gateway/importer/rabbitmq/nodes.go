@@ -63,20 +63,22 @@ func (r *RabbitMQ) isOwnName(name string) bool {
 	return name == r.source.Cluster || r.cluster.HasName(ctx, name)
 }
 
+// streamSourcePrefix distinguishes a stream's import from that of a Kafka topic.
+const streamSourcePrefix = "RabbitMQ cluster "
+
 // streamSource returns the origin of a stream's copy. An earlier run may have stored it under
 // another node's name.
 func (r *RabbitMQ) streamSource(ctx context.Context, q *rabbitQueue) (string, error) {
-	const prefix = "RabbitMQ cluster "
 	if len(r.cluster.Names()) <= 1 {
-		return prefix + r.source.Cluster, nil
+		return streamSourcePrefix + r.source.Cluster, nil
 	}
 	states, err := r.States(ctx, q.vhost)
 	for _, s := range states {
-		if name, is := strings.CutPrefix(s.Source, prefix); is && s.Name == q.name && r.isOwnName(name) {
+		if name, is := strings.CutPrefix(s.Source, streamSourcePrefix); is && s.Name == q.name && r.isOwnName(name) {
 			return s.Source, nil
 		}
 	}
-	return prefix + r.source.Cluster, err
+	return streamSourcePrefix + r.source.Cluster, err
 }
 
 // readOutages returns the nodes, and the reason for each selected queue that is unavailable.

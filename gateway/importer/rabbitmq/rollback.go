@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/polylog-broker/polylog/gateway/importer"
 )
@@ -50,20 +52,23 @@ func (r *RabbitMQ) checkNotFinished(ctx context.Context, vhost string) error {
 // copies streams only from the source.
 func (r *RabbitMQ) checkStreams(ctx context.Context, vhost string) error {
 	streams, err := r.bridge.NonEmptyStreams(ctx, vhost)
-	if len(streams) == 0 {
+	if err != nil {
 		return err
 	}
 	states, err := r.States(ctx, vhost)
-	isCopy := map[string]bool{}
 	for _, s := range states {
-		isCopy[s.Name] = !s.Finished || slices.Equal(s.Heads, s.Ends)
+		switch {
+		case !s.Finished || slices.Equal(s.Heads, s.Ends):
+			delete(streams, s.Name)
+		case strings.HasPrefix(s.Source, streamSourcePrefix) && s.Records > 0 && r.Queues.Matches(s.Name):
+			streams[s.Name] = true // the import may have adopted a topic that is not declared as a stream
+		}
 	}
-	streams = slices.DeleteFunc(streams, func(name string) bool { return isCopy[name] })
 	if err != nil || len(streams) == 0 {
 		return err
 	}
 	return fmt.Errorf("these streams may have messages that the source lacks, and a rollback cannot return those: %s; "+
-		"let their consumers read them here, and then name the streams in -except-queues", importer.SomeOf(streams))
+		"let their consumers read them here, and then name the streams in -except-queues", importer.SomeOf(slices.Sorted(maps.Keys(streams))))
 }
 
 func (r *RabbitMQ) warnOfRollback(ctx context.Context, vhost string) error {

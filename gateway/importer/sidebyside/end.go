@@ -202,15 +202,15 @@ func (b *Bridge) RollbackEffects(ctx context.Context, name string) (retaining, t
 	return retaining, topics, nil
 }
 
-// NonEmptyStreams returns the sorted names of the node's selected streams that have messages.
-func (b *Bridge) NonEmptyStreams(ctx context.Context, name string) (streams []string, err error) {
+// NonEmptyStreams returns the set of the node's selected streams that have messages.
+func (b *Bridge) NonEmptyStreams(ctx context.Context, name string) (map[string]bool, error) {
 	t, err := b.vhost(name).sides[here].list(ctx)
+	streams := map[string]bool{}
 	for _, q := range t.Queues {
 		if isDeclaredStream(&q) && q.Ready > 0 && b.IsChosen(q.Name) {
-			streams = append(streams, q.Name)
+			streams[q.Name] = true
 		}
 	}
-	slices.Sort(streams)
 	return streams, err
 }
 
