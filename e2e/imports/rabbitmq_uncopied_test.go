@@ -153,6 +153,22 @@ func TestARollbackRefusesStreamsThatWereWrittenToHere(t *testing.T) {
 	j.importSays("-finish -there .* -except-queues adopted|log|new", 0, "is rolled back")
 }
 
+func TestARollbackNoticesAStreamThatIsWrittenToMeanwhile(t *testing.T) {
+	t.Parallel()
+	sim.Only(t, 1)
+	j := newJoinedSides(t, map[string]amqp.Table{"jobs": nil})
+	j.join("")()
+	client.Declare(t, j.here.channel(), "log", amqp.Table{"x-queue-type": "stream"})
+	// The rollback copies this binding after its first check of the streams.
+	must(t, j.here.asWorker().QueueBind("jobs", "late", "events", false, nil))
+	here := side{t, j.b.AMQP + "/shop", j.b.HTTP}
+	flags := j.intercept("POST /api/bindings/", func(_ http.ResponseWriter, forward func()) {
+		here.publish("", "log", "only here")
+		forward()
+	})
+	j.importSays("-finish -there .*"+flags, 1, "cannot return those: log;")
+}
+
 // withSlowBind starts an importer, and binds keys here. It returns when the source has the copies,
 // while the last response is still on its way.
 func withSlowBind(t *testing.T, delay time.Duration, keys ...string) (j joinedSides, flags string, stop func()) {
