@@ -155,7 +155,7 @@ const streamCountLag = 6 * time.Second
 
 // errSkipped lists several possible causes, because RabbitMQ's offsets and lengths do not
 // distinguish them.
-var errSkipped = errors.New("that is harmless if stream clients store their offsets at the source, because each stored offset occupies a position in the stream; " +
+var errSkipped = errors.New("that is harmless if the source has started new segments, or stream clients store their offsets there, because both occupy positions in the stream; " +
 	"but messages are MISSING if a stream client has compressed them, or retention on either side has removed them. " +
 	"To accept that, stop the publishers, repeat this command until it takes nothing from the stream, and open it with `polylog import end`")
 

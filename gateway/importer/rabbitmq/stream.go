@@ -20,7 +20,7 @@ func (r *RabbitMQ) openStream(ctx context.Context, q *rabbitQueue) (state import
 	if err := r.Get(ctx, q.path(), new(struct{})); err != nil {
 		return state, err
 	}
-	requested := importapi.Topic{Name: q.name, Partitions: 1}
+	requested := importapi.Topic{Name: q.name, Partitions: 1, IsStream: true}
 	if requested.Source, err = r.streamSource(ctx, q); err != nil {
 		return state, err
 	}

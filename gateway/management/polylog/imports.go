@@ -229,6 +229,9 @@ func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, requested *impor
 			changes = append(changes, topic.Change{Op: topic.Set, Name: name, Value: value})
 		}
 	}
+	if requested.IsStream && !t.IsDeclared() {
+		changes = append(changes, withoutDefaultRetention(t)...)
+	}
 	if err := cmp.Or(c.Principal.Allow(access.AlterConfigs, access.Topic(t)), c.Principal.AllowChanges(c.Topics, t, changes)); err != nil || dryRun {
 		return t, err
 	}
@@ -248,6 +251,18 @@ func (c *call) adjustImported(t *topic.Topic, spec *topic.Spec, requested *impor
 		return nil, err
 	}
 	return c.Topics.Current(t)
+}
+
+// withoutDefaultRetention keeps the broker's defaults from deleting the messages of a stream that
+// is imported into an ordinary topic. The topic does not get the stream's limits, because it would
+// keep them when a policy raises the stream's.
+func withoutDefaultRetention(t *topic.Topic) (changes []topic.Change) {
+	for _, name := range []string{topic.ConfigRetentionMillis, topic.ConfigRetentionBytes} {
+		if _, isOwn := t.OwnConfig()[name]; !isOwn {
+			changes = append(changes, topic.Change{Op: topic.Set, Name: name, Value: "-1"})
+		}
+	}
+	return changes
 }
 
 // finishImport opens a topic to all writers.

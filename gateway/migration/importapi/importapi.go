@@ -34,6 +34,8 @@ type Topic struct {
 	Settings   map[string]string `json:"settings,omitempty"`
 	// Reset names the settings that an earlier run may have copied, and that the source lacks now.
 	Reset []string `json:"reset,omitempty"`
+	// IsStream means that the source is a RabbitMQ stream.
+	IsStream bool `json:"stream,omitempty"`
 
 	ReplicationFactor int `json:"replication_factor,omitempty"`
 	// Explicit lists the Settings that are set on the topic itself at the source. Defaults holds the
