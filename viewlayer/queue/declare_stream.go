@@ -48,7 +48,8 @@ func (d *Declaration) streamConfig() (map[string]string, error) {
 		switch row.name {
 		case argType, argTimeout: // a stream's consumers hold nothing that could time out
 		case argMaxAge:
-			ms, ok := stream.ParseAge(v)
+			text, _ := v.Text()
+			ms, ok := stream.ParseAge(string(text))
 			if !ok || ms == 0 {
 				a.refuse(row.name, "it must be a positive number and one of Y, M, D, h, m, s, but is '"+valueText(v)+"'")
 			}

@@ -70,10 +70,10 @@ func parsePosition(v message.Value, nowMillis int64) (position, error) {
 	if seconds, ok := v.Timestamp(); ok {
 		return position{atTime, int64(min(seconds, math.MaxInt64/1000)) * 1000}, nil
 	}
-	if age, ok := ParseAge(v); ok {
+	text, _ := v.Text()
+	if age, ok := ParseAge(string(text)); ok {
 		return position{atTime, nowMillis - age}, nil
 	}
-	text, _ := v.Text()
 	if at, err := time.Parse(time.RFC3339, string(text)); err == nil {
 		return position{atTime, at.UnixMilli()}, nil
 	}
@@ -95,13 +95,12 @@ var unitMillis = map[byte]int64{
 }
 
 // ParseAge returns the milliseconds of a text such as "7D": a number and one of Y, M, D, h, m, s.
-func ParseAge(v message.Value) (ms int64, ok bool) {
-	text, _ := v.Text()
+func ParseAge(text string) (ms int64, ok bool) {
 	if len(text) == 0 {
 		return 0, false
 	}
 	unit := unitMillis[text[len(text)-1]]
-	n, err := strconv.ParseUint(string(text[:len(text)-1]), 10, 63)
+	n, err := strconv.ParseUint(text[:len(text)-1], 10, 63)
 	if err != nil || unit == 0 || int64(n) > math.MaxInt64/unit {
 		return 0, false
 	}

@@ -92,6 +92,7 @@ type rabbitQueue struct {
 	// These fields apply to a stream.
 	progress    streamProgress
 	resumePoint resumePoint
+	retention   map[string]float64 // its limits at the source; see queueFacts.retention
 
 	// These fields schedule the queue's turns (turns.go, channels.go).
 	isUrgent   bool // the queue has a short TTL at the source
@@ -397,6 +398,9 @@ func (r *RabbitMQ) finish(ctx context.Context, transferred time.Time) error {
 	}
 	return r.eachStream(ctx, func(ctx context.Context, q *rabbitQueue) error {
 		state, err := r.openStream(ctx, q)
+		if err == nil && !state.Finished {
+			err = r.checkRetention(ctx, q)
+		}
 		if err == nil {
 			state, err = r.End(ctx, q.vhost, q.name, state.Ends)
 		}

@@ -117,10 +117,11 @@ func (r *RabbitMQ) foresee(ctx context.Context) error {
 		if q.isStream && r.source.servesStreamClients() {
 			r.WarnOnce("the offsets that stream clients have stored at the source are NOT copied, because AMQP does not show them")
 		}
+		f := facts[[2]string{q.vhost, q.name}]
 		if q.isStream {
+			q.retention = f.retention()
 			continue
 		}
-		f := facts[[2]string{q.vhost, q.name}]
 		if name, _ := f.PolicyName.(string); name != "" && f.Policy == nil {
 			r.WarnOnce("the source's statistics do not show what the policy '%s' in vhost '%s' sets; "+
 				"if it has `expires`, its queues can EXPIRE there while they wait", name, q.vhost)
