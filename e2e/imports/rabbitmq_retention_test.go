@@ -41,6 +41,7 @@ func TestAStreamIsNotFinishedWhileItsCopyKeepsLessThanTheSource(t *testing.T) {
 	j := newJoinedSides(t, map[string]amqp.Table{
 		"redeclared": hourly, "same": hourly, "lowered": {"x-queue-type": "stream", "x-max-age": "30D"},
 		"sized": {"x-queue-type": "stream", "x-max-length-bytes": 1 << 30}, "freed": {"x-queue-type": "stream"},
+		"endless": {"x-queue-type": "stream", "x-max-age": "2000Y"},
 	})
 	j.there.put("policies/shop/lowered", `{"pattern":"^lowered$","apply-to":"streams","definition":{"max-age":"1h"}}`)
 	j.there.put("policies/shop/freed", `{"pattern":"^freed$","apply-to":"streams","definition":{"max-age":"1m"}}`)
@@ -50,11 +51,12 @@ func TestAStreamIsNotFinishedWhileItsCopyKeepsLessThanTheSource(t *testing.T) {
 		j.there.put("queues/shop/"+name, `{"durable":true,"arguments":{"x-queue-type":"stream",`+limit+`}}`)
 	}
 	j.there.remove("policies/shop/freed")
+	j.here.put("policies/shop/endless", `{"pattern":"^endless$","definition":{"max-age":"1000Y","max-length-bytes":4611686018427387904}}`)
 	j.importSays("-finish", 1,
 		"'redeclared' in vhost 'shop': its retention.ms is 3600000 here and 2592000000 at the source",
 		"'sized' in vhost 'shop': its retention.bytes is 1073741824 here and 2000000000 at the source",
 		"'freed' in vhost 'shop': its retention.ms is 60000 here and -1 at the source")
-	for name, want := range map[string]bool{"redeclared": true, "sized": true, "freed": true, "same": false, "lowered": false} {
+	for name, want := range map[string]bool{"redeclared": true, "sized": true, "freed": true, "same": false, "lowered": false, "endless": false} {
 		var shown struct{ Importing bool }
 		if must(t, j.here.get("polylog/topics/shop/"+name, &shown)); shown.Importing != want {
 			t.Errorf("%s is being imported: %t", name, shown.Importing)

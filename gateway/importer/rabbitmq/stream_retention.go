@@ -34,6 +34,10 @@ func (f queueFacts) retention() map[string]float64 {
 	return limits
 }
 
+// endless has the limits that count as none. The node lowers larger values to these when it imports
+// definitions.
+var endless = map[string]float64{topic.ConfigRetentionMillis: 1000 * 365 * 24 * 60 * 60 * 1000, topic.ConfigRetentionBytes: 1 << 62}
+
 // checkRetention fails if a stream's copy has a lower limit than the source. The copy keeps its
 // arguments if the stream is redeclared there, and a one-way import deletes no policies.
 func (r *RabbitMQ) checkRetention(ctx context.Context, q *rabbitQueue) error {
@@ -44,10 +48,12 @@ func (r *RabbitMQ) checkRetention(ctx context.Context, q *rabbitQueue) error {
 		return err
 	}
 	for _, s := range here.Settings {
-		atSource, isLimit := q.retention[s.Name]
-		if limit, _ := strconv.ParseFloat(s.Value, 64); isLimit && limit >= 0 && (atSource < 0 || limit < atSource) {
+		atSource, isKnown := q.retention[s.Name]
+		limit, _ := strconv.ParseFloat(s.Value, 64) // both limits are numbers
+		if isKnown && limit >= 0 && limit < endless[s.Name] && (atSource < 0 || limit < atSource) {
 			return importer.Permanentf("its %s is %s here and %.0f at the source, so Polylog would DELETE messages earlier; "+
-				"change or delete the policy that sets it here, or else use `polylog topic set`", s.Name, s.Value, atSource)
+				"use `polylog topic set`, or if a policy sets it here, add one with a higher priority or delete it on both brokers",
+				s.Name, s.Value, atSource)
 		}
 	}
 	return nil
