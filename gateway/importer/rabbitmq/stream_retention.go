@@ -52,7 +52,7 @@ func (r *RabbitMQ) checkRetention(ctx context.Context, q *rabbitQueue) error {
 		limit, _ := strconv.ParseFloat(s.Value, 64) // both limits are numbers
 		if isKnown && limit >= 0 && limit < endless[s.Name] && (atSource < 0 || limit < atSource) {
 			return importer.Permanentf("its %s is %s here and %.0f at the source, so Polylog would DELETE messages earlier; "+
-				"use `polylog topic set`, or if a policy sets it here, add one with a higher priority or delete it on both brokers",
+				"use `polylog topic set`, or if a policy sets it here, give only this stream one of the same kind with a higher priority",
 				s.Name, s.Value, atSource)
 		}
 	}
