@@ -95,8 +95,15 @@ func TestRealRabbitMQMovesInAndBackByTheGuide(t *testing.T) {
 	must(t, ch.Close())
 
 	g.run("shop", "joined")
-	follower := g.start()
-	await(t, "the join", func() error { return follower.says("both sides are joined in vhost 'shop'") })
+	stepTwo := g.blocks[0]
+	join := func() *importRun {
+		follower := g.start()
+		for _, vhost := range []string{"/", "shop"} {
+			await(t, "the join", func() error { return follower.says("both sides are joined in vhost '" + vhost + "'") })
+		}
+		return follower
+	}
+	follower := join()
 	here.wantNumbered("jobs", 0, 100, nil)
 	g.run()
 	g.blocks[0], g.blocks[1] = g.blocks[1], g.blocks[0] // Kafka consumers start before the last step
@@ -106,7 +113,14 @@ func TestRealRabbitMQMovesInAndBackByTheGuide(t *testing.T) {
 	follower.cancel()
 	follower.ends(t, 0)
 	g.start().ends(t, 1, "still at the source") // the test's own connection is, so the move is not over
-	g.run("the migration of vhost 'shop' is rolled back")
+
+	// The other vhost had no clients, so it is finished, and the guide says to repeat step 2.
+	g.blocks = slices.Insert(g.blocks, 0, g.blocks[0], stepTwo)
+	g.start().ends(t, 1, "vhost '/': an earlier -finish has ended its migration")
+	follower = join()
+	follower.cancel()
+	follower.ends(t, 0)
+	g.run("the migration of vhost '/' is rolled back", "the migration of vhost 'shop' is rolled back")
 }
 
 func addToMosquitto(t *testing.T, peer *harness.Peer, lines ...string) {
