@@ -73,8 +73,9 @@ func (d *deployment) fromRabbitMQ(old *rabbitSide) {
 	inboxes := map[string]<-chan amqp.Delivery{"amq.topic": subscribe(old.amqp[0], partner, "amq.topic", "inbox")}
 	keys := map[string]string{"amq.topic": "inbox", "amq.direct": "federated"}
 	if d.draws("federation between the source's vhosts") {
-		put("parameters/federation-upstream/"+partner+"/own", object{"value": object{"uri": "amqp:///" + own}})
-		put("policies/"+partner+"/federate", object{"pattern": "^amq.direct$", "apply-to": "exchanges", "definition": object{"federation-upstream": "own"}})
+		// The name is unique, because RabbitMQ restarts the links of all vhosts' upstreams of that name.
+		put("parameters/federation-upstream/"+partner+"/"+own, object{"value": object{"uri": "amqp:///" + own}})
+		put("policies/"+partner+"/federate", object{"pattern": "^amq.direct$", "apply-to": "exchanges", "definition": object{"federation-upstream": own}})
 		inboxes["amq.direct"] = subscribe(old.amqp[0], partner, "amq.direct", "federated")
 	}
 	for _, exchange := range slices.Sorted(maps.Keys(inboxes)) {
